@@ -27,7 +27,9 @@ export interface SimulatedNode extends NodeApi, TransportHandler {
   start(done: (error?: CodedError) => void): void;
   tick(): void;
   endTurn(): void;
+  drain(): void;
   stop(): void;
+  readonly isGoodbyeHeard: boolean;
   learnTopology(topology: Topology): void;
 }
 
@@ -68,6 +70,9 @@ export class Machine {
   turnSet = false;
   /** Cleared when the process stops: what is still told to it changes nothing any more. */
   turning = true;
+  /** It was told to stop, and is to be started again when it has ended. */
+  startsAgain = false;
+  isStopping = false;
   /** `unborn`: waits to be taken in. `gone`: it left, or was lost for good, and its process has ended. */
   state: 'unborn' | 'present' | 'gone' = 'present';
   /** What it was told when it was taken in; undefined for a founder. */
@@ -89,6 +94,13 @@ export class Machine {
     return this.node !== undefined;
   }
 }
+
+/** How long a process that stops waits for its requests, and for the others, microseconds. */
+const STOP_TIMES = {
+  drain: { leastUs: 100_000, mostUs: 2_000_000 },
+  linger: { leastUs: 80_000, mostUs: 1_000_000 },
+  pollUs: 10_000,
+} as const;
 
 /** A slow machine is behind by so much at most, microseconds. */
 const BACKLOG_MAX_US = 600_000;
@@ -169,6 +181,7 @@ export class Cluster {
   /** Starts a process on a machine that has none. */
   start(index: number): void {
     const machine = this.machines[index]!;
+    if (machine.isStopping) machine.startsAgain = true;
     if (machine.up || machine.state !== 'present') return;
     const life = ++machine.life;
     machine.ready = false;
@@ -265,23 +278,58 @@ export class Cluster {
     if (slowUs > 0) this.onFreeze?.(machine);
   }
 
-  /** Stops the process as SIGTERM does: requests are answered with errors, the storage is closed. */
+  /**
+   * Stops the process as SIGTERM does (`src/main/drain.ts`): it takes no new requests, finishes those under way, says
+   * goodbye, answers until the others heard that, and closes its storage.
+   */
   stop(index: number): void {
     const machine = this.machines[index]!;
-    if (!machine.up || machine.frozen) return;
+    if (!machine.up || machine.frozen || machine.isStopping) return;
     const life = machine.life;
     machine.ready = false;
-    this.input(machine, (node) => {
-      // Told twice: the first time counts.
-      if (!machine.turning) return;
-      node.stop();
-      // As a process does: one last turn, no more after it, and then the storage is closed.
-      node.endTurn();
-      machine.turning = false;
-      machine.storage?.close(() => {
-        if (machine.life === life) this.#end(index, false, (disk) => disk.crash());
+    machine.isStopping = true;
+    this.input(machine, (node) => node.drain());
+    this.#when(
+      machine,
+      STOP_TIMES.drain,
+      (node) => node.figures().requestsInFlight === 0,
+      () => {
+        machine.node!.stop();
+        this.#when(
+          machine,
+          STOP_TIMES.linger,
+          (node) => node.isGoodbyeHeard,
+          () => {
+            // As a process does: one last turn, no more after it, and then the storage is closed.
+            machine.node!.endTurn();
+            machine.turning = false;
+            machine.storage?.close(() => {
+              if (machine.life === life) this.#end(index, false, (disk) => disk.crash());
+            });
+          },
+        );
+      },
+    );
+  }
+
+  /** Runs `then` as an input of a node when that is so, but not before the least of the times, and at the greatest in any case. */
+  #when(
+    machine: Machine,
+    { leastUs, mostUs }: { readonly leastUs: Micros; readonly mostUs: Micros },
+    isSo: (node: SimulatedNode) => boolean,
+    then: () => void,
+  ): void {
+    const until = this.#schedule.now + mostUs;
+    const look = (): void =>
+      this.input(machine, (node) => {
+        if (isSo(node) || this.#schedule.now >= until) then();
+        else this.#schedule.after(STOP_TIMES.pollUs, again);
       });
-    });
+    const { life } = machine;
+    const again = (): void => {
+      if (machine.life === life) look();
+    };
+    this.#schedule.after(leastUs, again);
   }
 
   /** Stops the machine's time for the process: nothing is handled until `thaw`. */
@@ -416,7 +464,11 @@ export class Cluster {
     machine.frozen = false;
     machine.pending = [];
     act(machine.disk);
+    const { startsAgain } = machine;
+    machine.isStopping = false;
+    machine.startsAgain = false;
     if (!wasUp) return;
+    if (startsAgain) this.#schedule.after(0, () => this.start(index));
     this.network.detach(index, silent);
     this.#trace.add(this.#schedule.now, EVENT.crash, index, silent ? 1 : 0, 0);
     this.#trace.say(this.#schedule.now, () => `${machine.id} ends${silent ? ' without a word' : ''}`);

@@ -27,6 +27,8 @@ export class Link {
   isLate = false;
   /** Our pipe to it is open. */
   up = false;
+  /** It was heard since our pipe to it opened: so its own pipe is open too, and it can answer. */
+  answers = false;
   /** The protocol version our connection to it was opened in last; 0 before the first. */
   version = 0;
   /** Requests are sent to it. */

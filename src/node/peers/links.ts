@@ -1,7 +1,9 @@
 /**
  * Links: the other members as this node meets them, and the frames being filled for them.
  *
- * A member is *live* while our connection to it is open and membership (`src/membership`) has no reason to avoid it.
+ * A member is *live* while our connection to it is open, it was heard since, and membership (`src/membership`) has no
+ * reason to avoid it. Each side opens a connection of its own: one that was not heard yet might take a request, and have
+ * no way to answer it.
  * Messages of a turn go into one frame a peer, sealed and handed to the transport at the end of the turn. Liveness is
  * about whom to ask; it never changes who owns what.
  */
@@ -140,6 +142,8 @@ export class Links implements Liveness, MembershipActions {
   /** This node has an incarnation of its own: pings and gossip begin. */
   begin(incarnation: number, now: number): void {
     this.#membership.begin(incarnation, now);
+    this.#now = now;
+    for (const link of this.#links.values()) if (link.up) this.#membership.greet(link.number, now);
   }
 
   /** What this node tells of itself with its gossip. */
@@ -289,7 +293,6 @@ export class Links implements Liveness, MembershipActions {
     link.heardAt = now;
     link.resetAt = now;
     this.#membership.answered(link.number, now);
-    this.#setLive(link, !this.#membership.isAvoided(link.number), 'connected');
     this.#now = now;
     this.#membership.greet(link.number, now);
   }
@@ -303,6 +306,7 @@ export class Links implements Liveness, MembershipActions {
 
   #closed(link: Link, reason: string): void {
     link.up = false;
+    link.answers = false;
     link.writer.length = 0;
     link.isLate = false;
     if (link.withheld !== undefined) link.withheld = [];
@@ -321,6 +325,9 @@ export class Links implements Liveness, MembershipActions {
     link.heardAt = now;
     link.wanted = false;
     this.#membership.heard(link.number, now);
+    if (!link.up || link.answers) return;
+    link.answers = true;
+    this.#setLive(link, !this.#membership.isAvoided(link.number), 'connected');
   }
 
   // What membership asks for.
@@ -371,7 +378,7 @@ export class Links implements Liveness, MembershipActions {
     }
     const silence = Math.round(this.#now - link.heardAt);
     const why = status === 'left' ? 'it said goodbye' : `no answer, silent for ${silence} ms`;
-    this.#setLive(link, link.up && !avoided, avoided ? why : 'heard again');
+    this.#setLive(link, link.answers && !avoided, avoided ? why : 'heard again');
   }
 
   refuted(): void {
@@ -470,7 +477,8 @@ export class Links implements Liveness, MembershipActions {
         link.wanted = false;
         this.#membership.wanted(link.number, now);
       }
-      if (!link.live) this.#renew(link, now);
+      // Whoever said goodbye still answers what it was asked.
+      if (!link.live && link.status !== 'left') this.#renew(link, now);
     }
     this.#membership.tick(now);
   }

@@ -265,13 +265,13 @@ export class DiskLossDetector implements FamilyHandler {
     else if (this.#phase === 'asking') this.#finish(error);
   }
 
-  /** Goes on once everybody who is live was heard and the time to become live is over, or all were heard. */
+  /** Goes on once everybody who is connected was heard and the time to connect is over, or all were heard. */
   #settleIfHeard(): void {
     if (this.#phase !== 'asking' || !this.#context.identity.isReserved) return;
     const waitedMs = this.#context.now() - this.#startedAt;
     const unheard = [...this.#answers.all()].filter(({ told }) => !told);
-    const isAnyLive = unheard.some(({ link }) => link.live);
-    const patienceMs = isAnyLive ? 3 * PAST_WAIT_MS : PAST_WAIT_MS;
+    const isAnyConnected = unheard.some(({ link }) => link.up);
+    const patienceMs = isAnyConnected ? 3 * PAST_WAIT_MS : PAST_WAIT_MS;
     if (unheard.length === 0 || waitedMs >= patienceMs) this.#settle();
   }
 

@@ -19,11 +19,14 @@ class Asking extends PumpedCluster {
     this.advance(1500);
   }
 
-  /** n1 starts, and of what it and n3 say to each other nothing arrives that way. */
+  /** n1 starts, it and n3 hear each other's greeting, and what they say next does not arrive that way. */
   startUnheard(from: string, to: string): void {
     this.kill('n1');
     this.hold(from, to);
+    this.hold(to, from);
     this.restart('n1');
+    this.deliver(from, to);
+    this.release(to, from);
     this.advance(20);
     this.drop(from, to);
     this.release(from, to);

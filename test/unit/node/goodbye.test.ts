@@ -1,4 +1,4 @@
-/** A node that stops goes on answering until the others know. */
+/** A node that stops goes on answering until the others know, and one that starts is asked when it can answer. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -24,5 +24,35 @@ it('knows when its goodbye was heard, and answers what was sent before it', () =
   cluster.pump();
   assert.equal(call.isDone, true);
   assert.notEqual(call.error?.outcome, 'unknown');
+  cluster.finish();
+});
+
+it('is waited for by who sent it a write, however long ago they connected', () => {
+  const cluster = new PumpedCluster();
+  cluster.advance(5000, 50);
+  cluster.hold('n2', 'n1');
+  const call = cluster.update('n2', cluster.keyOf('n1'), 'incr');
+  cluster.pump();
+  cluster.node('n1').stop();
+  cluster.advance(50);
+  assert.equal(call.isDone, false);
+  cluster.releaseAll();
+  cluster.pump();
+  assert.deepEqual([call.error, call.reply], [undefined, 1]);
+  cluster.kill('n1');
+  cluster.finish();
+});
+
+it('is sent no request after its restart before it has a connection to answer on', () => {
+  const cluster = new PumpedCluster();
+  cluster.advance(600);
+  cluster.kill('n1');
+  cluster.cut('n1', 'n2');
+  cluster.restart('n1');
+  const call = cluster.update('n2', cluster.keyOf('n1', 'n2'), 'incr');
+  cluster.pump();
+  assert.deepEqual([call.error, call.reply], [undefined, 1]);
+  cluster.heal('n1', 'n2');
+  cluster.advance(600);
   cluster.finish();
 });

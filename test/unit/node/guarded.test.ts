@@ -58,6 +58,7 @@ describe('an update', () => {
   it('asks a quorum first while a member speaks protocol 5', () => {
     const cluster = new PumpedCluster({ durability: 'interval' });
     cluster.versions.set('n3', 5);
+    cluster.kill('n3');
     cluster.restart('n3');
     cluster.advance(3000, 100);
     cluster.trace = [];
