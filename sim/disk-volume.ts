@@ -14,6 +14,7 @@
 import { assert } from '../src/base/assert.ts';
 import { CodedError, type ErrorCode } from '../src/base/errors.ts';
 import { Prng } from '../src/base/prng.ts';
+import { Slab } from '../src/base/slab.ts';
 import type { Disk, DiskDone, DiskFile } from '../src/ports/disk.ts';
 import { type Micros, Schedule } from './schedule.ts';
 
@@ -38,6 +39,7 @@ export const VOLUME_PROFILE_CALM: VolumeProfile = {
 };
 
 const sectorBytes = 512;
+const slab = new Slab();
 
 /** What is in a file, as its readers see it, and as a power loss would leave it. */
 class SimContent {
@@ -94,17 +96,13 @@ class SimContent {
 
   /** The sectors that a sync makes durable, as they are now. */
   dirtySectors(): DirtySector[] {
-    if (this.dirty.size === 0) return [];
-    // They lie side by side, mostly: one copy holds them all.
-    const from = Math.min(...this.dirty.keys()) * sectorBytes;
-    const copy = this.bytes.slice(
-      from,
-      Math.min(this.size, (Math.max(...this.dirty.keys()) + 1) * sectorBytes),
-    );
-    return Array.from(this.dirty, ([sector, write]) => {
-      const at = sector * sectorBytes - from;
-      return { sector, write, bytes: copy.subarray(at, at + sectorBytes) };
-    });
+    const sectors: DirtySector[] = [];
+    for (const [sector, write] of this.dirty) {
+      const at = sector * sectorBytes;
+      const bytes = slab.copy(this.bytes.subarray(at, Math.min(this.size, at + sectorBytes)));
+      sectors.push({ sector, write, bytes });
+    }
+    return sectors;
   }
 
   sector(sector: number): Uint8Array {

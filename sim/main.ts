@@ -138,6 +138,8 @@ function outcomeOf(seed: number): SeedOutcome {
 
 /** A worker's share of a sweep: one outcome a line, which leaves the process before the next run begins. */
 async function work(seeds: readonly number[]): Promise<number> {
+  // Faults make errors by the thousand. Where one was made shows when its seed is run alone.
+  Error.stackTraceLimit = 0;
   for (const seed of seeds) {
     say(JSON.stringify(outcomeOf(seed)));
     await nextTurn();

@@ -22,4 +22,10 @@ export class Slab {
     this.#used += (length + 7) & ~7;
     return bytes;
   }
+
+  copy(bytes: Uint8Array): Uint8Array {
+    const copy = this.take(bytes.length);
+    copy.set(bytes);
+    return copy;
+  }
 }

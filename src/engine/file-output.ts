@@ -35,7 +35,7 @@ export class FileOutput {
   /** Bytes of the frames so far. */
   size = 0;
   readonly #maker: FileMaker;
-  readonly #waiting = new ByteWriter(pieceBytes + 65_536);
+  readonly #waiting = new ByteWriter();
 
   /** @throws CodedError if the file cannot be made */
   constructor(maker: FileMaker, type: FileType) {
