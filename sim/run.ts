@@ -127,6 +127,7 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
       requestsMax: plan.requestsMax,
       siblingsMax: plan.siblings?.max ?? NODE_LIMITS_DEFAULT.siblingsMax,
       parts: plan.parts,
+      vectorEntriesKept: 2,
       ...upkeep,
       // Two clocks each 200 ms off, each drifting a little, may be 450 ms apart.
       clockOffsetMaxMs: 1000,

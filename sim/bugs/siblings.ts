@@ -27,6 +27,17 @@ export const SIBLING_BUGS: readonly PlantedBug[] = [
     ],
   },
   {
+    name: 'vector-pruned-early',
+    bug: 'a version vector claims all writes up to now, also those that its replica has not heard of',
+    patches: [
+      {
+        file: 'src/node/requests/vector-pruning.ts',
+        sound: 'const horizon = replica.horizons.horizonOf(partition);',
+        broken: 'const horizon = context.wall() - 1;',
+      },
+    ],
+  },
+  {
     name: 'sibling-context-ignored',
     bug: 'a write does not replace what its context says was seen',
     patches: [

@@ -19,6 +19,9 @@
  * The values of a collection are siblings with names (`src/rows/collection.ts`): who writes one name replaces what they saw of that
  * name alone. One write may make many, so a value is known by its dot and its name.
  *
+ * Writers come and go, so a vector may have a *horizon*: one entry that covers all writes before a time, whoever made them. Entries
+ * that say no more than it are dropped.
+ *
  * `merge` is a least upper bound: commutative, associative, idempotent.
  */
 
@@ -77,15 +80,47 @@ function compareDots(a: WriteEvent, b: WriteEvent): number {
 
 /** The order of siblings in their set; 0: the same one. */
 export function compareSiblings(a: Sibling<unknown>, b: Sibling<unknown>): number {
-  const [one = '', other = ''] = [a.name, b.name];
+  const one = a.name ?? '';
+  const other = b.name ?? '';
   if (one !== other) return one < other ? -1 : 1;
   return compareDots(a.event, b.event);
 }
 
-/** Whether a vector has the write, or a later one of its actor. */
+/** The entry of a horizon has this actor, which is above all that are drawn; its counter is its time. */
+export const ACTOR_OF_HORIZON = 0xffff_ffff_ffff;
+
+/** The time before which a vector covers all writes; 0 if it has no horizon. */
+function horizonOf(vector: readonly WriteEvent[]): number {
+  const last = vector.at(-1);
+  return last?.actor === ACTOR_OF_HORIZON ? last.time : 0;
+}
+
+/** A vector without the entries that its horizon covers. Those of `siblings` stay: a row names their actors by them. */
+export function prunedByHorizon(
+  vector: readonly WriteEvent[],
+  siblings: readonly Sibling<unknown>[],
+): readonly WriteEvent[] {
+  const horizon = horizonOf(vector);
+  if (horizon === 0) return vector;
+  return vector.filter(
+    ({ actor, time }) => time >= horizon || siblings.some(({ event }) => event.actor === actor),
+  );
+}
+
+/**
+ * The set with a horizon, if that makes its vector shorter; else itself.
+ * @param time the set holds every write before it that nobody has overwritten, and knows of a later one
+ */
+export function withHorizon<V>(set: VersionSet<V>, time: number): VersionSet<V> {
+  const horizon = { actor: ACTOR_OF_HORIZON, counter: time, time, logical: 0 };
+  const vector = prunedByHorizon(mergeVectors(set.vector, [horizon]), set.siblings);
+  return vector.length < set.vector.length ? { ...set, vector } : set;
+}
+
+/** Whether a vector has the write, a later one of its actor, or a horizon after it. */
 export function covers(vector: readonly WriteEvent[], event: WriteEvent): boolean {
   const entry = entryOf(vector, event.actor);
-  return entry !== undefined && entry.counter >= event.counter;
+  return (entry !== undefined && entry.counter >= event.counter) || event.time < horizonOf(vector);
 }
 
 export function entryOf(vector: readonly WriteEvent[], actor: number): WriteEvent | undefined {
@@ -151,7 +186,8 @@ export function mergeSets<V>(a: VersionSet<V>, b: VersionSet<V>): VersionSet<V> 
     const isDead = register !== undefined && compareEvents(sibling.event, register.event) < 0;
     if (!isGone && !isDead) siblings.push(sibling);
   }
-  return { vector: prunedBy(mergeVectors(a.vector, b.vector), register), register, siblings };
+  const vector = prunedBy(mergeVectors(a.vector, b.vector), register);
+  return { vector: prunedByHorizon(vector, siblings), register, siblings };
 }
 
 /** Whether two sets hold the same values and know of the same writes. */
@@ -232,7 +268,7 @@ export function changeIn<V>(
     seen.register !== undefined &&
     compareEvents(register.event, seen.register.event) === 0;
   return {
-    vector: mergeVectors(vector, [event]),
+    vector: mergeVectors(prunedByHorizon(vector, left), [event]),
     register: isReplaced ? { ...register, value: undefined } : register,
     siblings: left,
   };
@@ -249,7 +285,7 @@ export function withoutDead<V>(
     register = { ...register, value: undefined };
   }
   if (register === set.register && siblings.length === set.siblings.length) return set;
-  return { vector: set.vector, register, siblings };
+  return { vector: prunedByHorizon(set.vector, siblings), register, siblings };
 }
 
 /** The values, the register's included, newest first by their clocks. */

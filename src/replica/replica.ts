@@ -139,6 +139,11 @@ export class Replica {
     return this.#options.storage.evicts === true;
   }
 
+  /** Whether something that was held may be missing though nobody overwrote it. */
+  get mayHaveForgotten(): boolean {
+    return this.evicts || this.rowsReplaced > 0 || this.#options.storage.loss !== undefined;
+  }
+
   /**
    * The row as the next merge would see it, durable or not; dead rows included.
    * @throws CodedError when storage failed, or what it holds is damaged.

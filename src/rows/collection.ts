@@ -13,7 +13,14 @@ import { unreachable } from '../base/assert.ts';
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { Ordered } from '../base/ordered.ts';
-import { changeIn, covers, mergeVectors, type Sibling, type WriteEvent } from '../causality/version-set.ts';
+import {
+  changeIn,
+  covers,
+  mergeVectors,
+  prunedByHorizon,
+  type Sibling,
+  type WriteEvent,
+} from '../causality/version-set.ts';
 import type { RowKey } from './key.ts';
 import { type IsAlive, Layout } from './layout.ts';
 import {
@@ -54,6 +61,11 @@ export interface WriterMark {
   readonly logical: number;
   readonly actor: number;
 }
+
+/** Shortens the version vector of a row that is about to be written. */
+export type Prune = (rowKey: RowKey, set: RowVersions) => RowVersions;
+
+const unpruned: Prune = (_, set) => set;
 
 /** A change that can be taken back. */
 interface Step {
@@ -297,7 +309,13 @@ export class Collection {
    * @param held what the writer holds of the head
    * @throws CodedError if a part is gone that was here
    */
-  rowsOfChange(rowKey: RowKey, seen: RowVersions, held: RowVersions, event: WriteEvent): Map<RowKey, Row> {
+  rowsOfChange(
+    rowKey: RowKey,
+    seen: RowVersions,
+    held: RowVersions,
+    event: WriteEvent,
+    prune: Prune = unpruned,
+  ): Map<RowKey, Row> {
     const layout = this.#layout;
     const rows: Map<RowKey, Row> = new Map();
     const origins = this.#origins();
@@ -315,7 +333,7 @@ export class Collection {
       const own = rowKey + part.element;
       const before = layout.versionsOf(part);
       const next = entries.map((entry) => this.#sibling(entry, event));
-      const row = rowOfVersions(own, changeIn(before, before, event, keeps, next))!;
+      const row = rowOfVersions(own, prune(own, changeIn(before, before, event, keeps, next)))!;
       rows.set(own, row);
       parts!.wrote(part, row);
       layout.wrote(part, entries, origins);
@@ -331,7 +349,7 @@ export class Collection {
     next.sort((a, b) => (a.name! < b.name! ? -1 : 1));
     const isSaid = new Set(next.map(({ name }) => name));
     const keepsInHead = (sibling: Sibling<Version>): boolean => !isSaid.has(sibling.name) && keeps(sibling);
-    const row = rowOfVersions(rowKey, changeIn(held, seen, event, keepsInHead, next))!;
+    const row = rowOfVersions(rowKey, prune(rowKey, changeIn(held, seen, event, keepsInHead, next)))!;
     rows.set(rowKey, row);
     this.isBehind = held !== seen && held.siblings.some((sibling) => !covers(seen.vector, sibling.event));
     layout.wrote(head, inHead, origins);
@@ -401,7 +419,7 @@ export class Collection {
       value.kind === this.#kind && this.#layout.parts?.series.has(name!.slice(1)) === true;
     this.seriesLeft = told.filter((one) => !isLeft(one)).map(({ name }) => name!.slice(1));
     if (told.length > 0 && !told.some(isLeft)) {
-      const deleted = deletedValue(mergeVectors(deletedIn(seen), seen.vector));
+      const deleted = deletedValue(prunedByHorizon(mergeVectors(deletedIn(seen), seen.vector), []));
       said.push(this.#said(DELETED_NAME, deleted, event));
     }
     return said;

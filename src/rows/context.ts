@@ -13,7 +13,7 @@ import { crc32 } from '../base/crc32.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import type { CausalContext, WriteEvent } from '../causality/version-set.ts';
-import { compareEvents, contextOf } from '../causality/version-set.ts';
+import { ACTOR_OF_HORIZON, compareEvents, contextOf } from '../causality/version-set.ts';
 import type { RowKey } from './key.ts';
 import { type RowVersions, readEvent, writeEvent } from './siblings.ts';
 
@@ -74,6 +74,8 @@ export function decodeContext(rowKey: RowKey, bytes: Uint8Array, timeMax: number
   const latest = [...vector, ...(register === undefined ? [] : [register])];
   if (latest.some(({ time }) => time > timeMax)) throw invalid('has seen writes that are not made yet');
   if (vector.some(({ actor }, i) => i > 0 && actor <= vector[i - 1]!.actor)) throw invalid('is out of order');
+  if (vector.some(({ actor, counter, time }) => actor === ACTOR_OF_HORIZON && counter !== time))
+    throw invalid('is not one that this cluster gave');
   return { vector, register };
 }
 

@@ -23,6 +23,7 @@ import {
   mergeVectors,
   versionsOf,
   type WriteEvent,
+  withHorizon,
   withoutDead,
   writeInto,
 } from '../../src/causality/version-set.ts';
@@ -64,7 +65,9 @@ interface Step {
     | 'sync'
     | 'stand-in'
     | 'lend'
-    | 'return';
+    | 'return'
+    | 'settle'
+    | 'prune';
   readonly at: number;
   readonly other: number;
   /** Which of the contexts read so far; 0 for none. */
@@ -85,6 +88,8 @@ const kinds: readonly Step['kind'][] = [
   'stand-in',
   'lend',
   'return',
+  'settle',
+  'prune',
 ];
 
 const steps: fc.Arbitrary<Step[]> = fc.array(
@@ -131,6 +136,10 @@ class World {
   readonly #throughRows: boolean;
   readonly #counters: number[] = Array.from({ length: replicaCount }, () => 0);
   #standIns = 0;
+  /** All replicas have heard of all writes before it, and no more are made. */
+  #horizon = 0;
+  /** How often a vector got shorter. */
+  pruned = 0;
 
   constructor(merge: Merge, throughRows: boolean) {
     this.#merge = merge;
@@ -150,7 +159,19 @@ class World {
       this.#sync(this.hint, at);
       this.hint = new Holder();
     } else if (step.kind === 'sync') this.#sync(at, this.replicas[step.other]!);
-    else this.#read(at);
+    else if (step.kind === 'settle') this.#settle();
+    else if (step.kind === 'prune') {
+      this.#write(step, at, ticket, step.at + 1);
+      const before = at.set.vector.length;
+      at.set = this.#stored(withHorizon(at.set, this.#horizon));
+      if (at.set.vector.length < before) this.pruned++;
+    } else this.#read(at);
+  }
+
+  /** The hint stays as it is, as an old copy of a disk would. */
+  #settle(): void {
+    for (const to of this.replicas) for (const from of [this.hint, ...this.replicas]) this.#sync(from, to);
+    for (const { event } of this.writes.values()) this.#horizon = Math.max(this.#horizon, event.time + 1);
   }
 
   #read(at: Holder): void {
@@ -161,7 +182,7 @@ class World {
 
   /** A clock reading above all that a holder has seen: the hybrid clock's rule, with a stuck wall clock. */
   #eventAt(holder: Holder, seen: CausalContext, actor: number, skew: number): WriteEvent {
-    let time = 1000 + skew;
+    let time = Math.max(1000, this.#horizon + 1) + skew;
     const { register } = holder.set;
     const heard = [...holder.set.vector, ...seen.vector];
     for (const event of [register?.event, seen.register]) if (event !== undefined) heard.push(event);
@@ -274,6 +295,31 @@ describe('version sets', () => {
       fc.property(steps, (story) => void playAll(story, merge, true)),
       { numRuns: 1500 },
     );
+  });
+
+  test('long stories in which vectors are pruned lose nothing, bring nothing back, and merge in any order', () => {
+    let pruned = 0;
+    const long = fc.array(steps, { minLength: 12, maxLength: 12 }).map((parts) => parts.flat());
+    fc.assert(
+      fc.property(long, (all) => {
+        // Each plain write empties the vector: a few are enough.
+        const story = all.filter(({ kind, context }) => !kind.startsWith('plain') || context === 5);
+        playAll(story, mergeSets, true);
+        const world = new World(mergeSets, false);
+        const states = story.map((step) => {
+          world.play(step);
+          return world.replicas[step.at]!.set;
+        });
+        for (const [at, a] of states.entries()) {
+          const [b, c] = [states[at >> 1]!, states[(at * 7) % states.length]!];
+          assert.deepEqual(mergeSets(mergeSets(a, b), c), mergeSets(a, mergeSets(c, b)));
+          assert.deepEqual(mergeSets(a, a), a);
+        }
+        pruned += world.pruned;
+      }),
+      { numRuns: 300 },
+    );
+    assert.ok(pruned > 30, `${pruned} vectors were pruned`);
   });
 
   test('merge is commutative, associative and idempotent', () => {

@@ -61,6 +61,8 @@ export interface NodeLimits {
   readonly horizonAlarmMs: number;
   /** When a collection goes to several rows, and how large these are; `PART_LIMITS` if left out. */
   readonly parts?: PartLimits | undefined;
+  /** Longer version vectors are pruned; simulations set fewer than the usual ones. */
+  readonly vectorEntriesKept?: number | undefined;
 }
 
 export const NODE_LIMITS_DEFAULT: NodeLimits = {

@@ -37,6 +37,7 @@ import { type GuardedDone, GuardedFlight } from './guarded-flight.ts';
 import { OwnRead } from './own-read.ts';
 import { knowGuards } from './protocol-5.ts';
 import { ReadFlight } from './read-flight.ts';
+import { vectorPruner } from './vector-pruning.ts';
 import { KeyState } from './view.ts';
 import { WriteFlight, type WriteRequest } from './write-flight.ts';
 import { nextStamp } from './write-parts.ts';
@@ -288,7 +289,7 @@ export class QuorumPath implements RoundPath {
     let base: Stamp | undefined;
     try {
       const stamp = nextStamp(context, 'takes no writes', 'written');
-      const change = { collection, row: before, seen: versions };
+      const change = { collection, row: before, seen: versions, prune: vectorPruner(context) };
       ({ rows, base } = context.siblings.composeChange(
         context,
         rowKey,
@@ -528,7 +529,13 @@ export class LedPath implements RoundPath {
         else {
           const { versions, pending } = state;
           const led = { ...event, actor: leadingActorOf(event.actor) };
-          for (const [key, row] of collection.rowsOfChange(rowKey, versions, versions, led))
+          for (const [key, row] of collection.rowsOfChange(
+            rowKey,
+            versions,
+            versions,
+            led,
+            vectorPruner(context),
+          ))
             rows.set(key, row);
           context.collections.wrote(rowKey, collection, rows.get(rowKey)!, pending);
         }

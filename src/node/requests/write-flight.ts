@@ -44,6 +44,7 @@ import { Flight } from '../shared/flights.ts';
 import { knowsPrograms } from './protocol-5.ts';
 import type { ReadFlightDone } from './read-flight.ts';
 import { ReadFlight } from './read-flight.ts';
+import { vectorPruner } from './vector-pruning.ts';
 import { isBuiltUpon, nextStamp, reachableIn } from './write-parts.ts';
 
 /** Said before anything is stored, or of a batch of which nothing was. */
@@ -231,7 +232,8 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
       const stamp = nextStamp(context, 'takes no writes', 'written');
       if (this.#seen === undefined) return encodeRow(this.#rowKey, this.#body, stamp);
       const { replicas } = this.#tracker.plan;
-      return context.siblings.compose(context, this.#rowKey, this.#body, this.#seen, stamp, replicas);
+      const prune = vectorPruner(context);
+      return context.siblings.compose(context, this.#rowKey, this.#body, this.#seen, stamp, replicas, prune);
     } catch (error) {
       if (!(error instanceof Coded)) throw error;
       this.#answer(error.outcome === 'fail' ? error : new Coded(error.code, 'fail', error.message));

@@ -26,7 +26,7 @@ import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Replica } from '../../replica/replica.ts';
-import type { Collection } from '../../rows/collection.ts';
+import type { Collection, Prune } from '../../rows/collection.ts';
 import { decodeContext, latestOf, VECTOR_ENTRIES_MAX } from '../../rows/context.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Row, RowBody, Stamp, StampParts } from '../../rows/row.ts';
@@ -60,6 +60,7 @@ export interface CollectionChange {
   /** The row of the head, and what it holds. */
   readonly row: Row | undefined;
   readonly seen: RowVersions;
+  readonly prune?: Prune;
 }
 
 /** The rows after a change, the head among them. */
@@ -114,6 +115,7 @@ export class SiblingComposer {
     seen: CausalContext,
     stamp: StampParts,
     replicas: readonly NodeId[],
+    prune?: Prune,
   ): Row {
     const isReplica = replicas.includes(context.self);
     const held = isReplica ? context.replica.held(rowKey) : context.hints.held(rowKey, replicas);
@@ -125,7 +127,8 @@ export class SiblingComposer {
         (expireAt !== 0 && expireAt <= wall) || compareStamps(encodeStamp(event), flushedUpTo) <= 0,
     );
     const event = this.#eventOf(context, rowKey, isReplica, living.vector, stamp);
-    const set = writeInto(living, seen, event, body.kind === KIND_TOMBSTONE ? undefined : body);
+    const whole = writeInto(living, seen, event, body.kind === KIND_TOMBSTONE ? undefined : body);
+    const set = prune?.(rowKey, whole) ?? whole;
     const row = rowOfVersions(rowKey, set)!;
     const written = { values: versionsOf(set).length, actors: set.vector.length, rowBytes: row.length };
     const before = {
@@ -141,7 +144,7 @@ export class SiblingComposer {
   composeChange(
     context: ComposerContext,
     rowKey: RowKey,
-    { collection, row, seen }: CollectionChange,
+    { collection, row, seen, prune }: CollectionChange,
     stamp: StampParts,
     replicas: readonly NodeId[],
   ): ChangedRows {
@@ -152,7 +155,7 @@ export class SiblingComposer {
     const held = isSame ? seen : versionsOfRow(own);
     const vector = isReplica && !isSame ? mergeVectors(held.vector, seen.vector) : held.vector;
     const event = this.#eventOf(context, rowKey, isReplica, vector, stamp);
-    const rows = collection.rowsOfChange(rowKey, seen, held, event);
+    const rows = collection.rowsOfChange(rowKey, seen, held, event, prune);
     return { rows, base: isReplica && own !== undefined ? rowStamp(own) : undefined };
   }
 
