@@ -1,5 +1,5 @@
 /**
- * The driver of the topology: takes what is asked of it, and turns the page when everybody is done with the one
+ * The driver of the topology: takes what is asked of it, and proposes the next epoch when everybody is done with the one
  * before. Both end in a proposal, one at a time.
  *
  * People ask for changes: each request is answered when the first epoch of the change is in force, or somebody else's was.
@@ -40,13 +40,13 @@ const askMaxMs = 10_000;
 const patienceMs = 3000;
 /** Requests at a time; they are taken one after the other. */
 const askedMax = 16;
-/** The next page is proposed by the first live member at once, by each further one so much later, milliseconds. */
+/** The next epoch is proposed by the first live member at once, by each further one so much later, milliseconds. */
 const rankDelayMs = 500;
-/** A proposal of the next page is given up after so long, milliseconds, and made again after a pause. */
-const pageMaxMs = 5000;
-const pageAgainMs = 1000;
+/** A proposal of the next epoch is given up after so long, milliseconds, and made again after a pause. */
+const proposalMaxMs = 5000;
+const proposeAgainMs = 1000;
 /** One that cannot be made is tried again after so long, milliseconds. */
-const cannotTurnMs = 60_000;
+const cannotProposeMs = 60_000;
 
 /** What the driver needs of its handler. */
 export interface DriverActions {
@@ -63,6 +63,8 @@ export interface DriverActions {
   isComing(): boolean;
   /** Whether this node votes again once there are later epochs, and not before. */
   mustRenew(): boolean;
+  /** What this node voted for as the next epoch, if anything. */
+  voted(): Uint8Array | undefined;
 }
 
 /** What a request makes of a topology: computed once, since owners are placed anew. */
@@ -93,11 +95,11 @@ export class TopologyDriver {
   readonly #actions: DriverActions;
   readonly #asked: Asked[] = [];
   #proposal: TopologyProposal | undefined = undefined;
-  /** Whose proposal it is; undefined for the next page. */
+  /** Whose proposal it is; undefined for the next epoch. */
   #proposer: Asked | undefined = undefined;
-  /** Since when everybody is done with the epoch in force; no proposal of the next page before `#pageAt`. */
+  /** Since when everybody is done with the epoch in force; no proposal of the next epoch before `#nextAt`. */
   #dueSince: number | undefined = undefined;
-  #pageAt = 0;
+  #nextAt = 0;
   /** What was found of the epoch that was judged last. */
   #judged: { readonly of: Topology; readonly isInVain: boolean } | undefined = undefined;
 
@@ -155,7 +157,7 @@ export class TopologyDriver {
     if (this.#proposal !== undefined || this.#actions.isComing()) return;
     const [first] = this.#asked;
     if (first !== undefined) this.#consider(first, now);
-    if (this.#proposal === undefined) this.#turnPage(now);
+    if (this.#proposal === undefined) this.#proposeNext(now);
   }
 
   /** Another epoch is in force. */
@@ -163,7 +165,7 @@ export class TopologyDriver {
     const { epoch } = this.#context.topology;
     if (this.#proposal !== undefined && this.#proposal.epoch <= epoch) this.#endProposal();
     this.#dueSince = undefined;
-    this.#pageAt = 0;
+    this.#nextAt = 0;
     for (const asked of [...this.#asked]) if (this.#proposal === undefined) this.#consider(asked, now);
   }
 
@@ -184,7 +186,7 @@ export class TopologyDriver {
     const asked = this.#proposer;
     if (asked !== undefined) asked.waitsFor = proposal.awaited;
     this.#endProposal();
-    this.#pageAt = now + pageAgainMs;
+    this.#nextAt = now + proposeAgainMs;
   }
 
   #endProposal(): void {
@@ -244,7 +246,7 @@ export class TopologyDriver {
   #mayBegin(asked: Asked, next: Topology, now: number): boolean {
     const { topology } = this.#context;
     const { request } = asked;
-    // Back to the owners of before: compatible with the page before this one too, so whoever missed this may miss it.
+    // Back to the owners of before: compatible with the epoch before this one too, so whoever missed this may miss it.
     if (request.kind === 'cancel' && next.phase === 'steady' && !mayFollowSwitch(topology)) return true;
     // The same owners before and after: who comes, and may never, needs not know of it.
     const expected = topology.phase === 'enrol' ? topology.newcomers : [];
@@ -331,10 +333,10 @@ export class TopologyDriver {
     if (proposal !== undefined) this.#endProposal();
   }
 
-  // Pages.
+  // Epochs that follow by themselves.
 
   /** Whether everybody is done with the epoch in force, and another follows it by itself. */
-  get #isPageDue(): boolean {
+  get #isNextDue(): boolean {
     const { topology } = this.#context;
     const { phase, change } = topology;
     const isWhole = change === undefined || topology.ghosts.length === 0;
@@ -349,7 +351,24 @@ export class TopologyDriver {
   /** Whether a change is under way, and nothing is left to do in its phase. */
   get #areSettled(): boolean {
     const { phase, members } = this.#context.topology;
-    return phase !== 'steady' && members.every(({ id }) => this.#isSettled(id));
+    return phase !== 'steady' && (members.every(({ id }) => this.#isSettled(id)) || this.#hasVotedForEnd);
+  }
+
+  /**
+   * Whether this node voted for the end of the change: that is proposed only when all have settled. A member that leaves may be the
+   * only one to learn that it was chosen, and is not there to say again that it had settled.
+   */
+  get #hasVotedForEnd(): boolean {
+    const { phase, change } = this.#context.topology;
+    const value = phase === 'switch' ? this.#actions.voted() : undefined;
+    if (value === undefined) return false;
+    try {
+      const next = decodeTopology(value);
+      return next.phase === 'steady' && next.change?.id === change?.id;
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      return false;
+    }
   }
 
   /** All partitions are looked at for it: once an epoch, and not with each tick. */
@@ -358,7 +377,7 @@ export class TopologyDriver {
     return this.#judged.isInVain;
   }
 
-  #nextPage(): Topology | undefined {
+  #nextEpoch(): Topology | undefined {
     const { topology, wall } = this.#context;
     if (topology.phase !== 'steady' && (this.#areSettled || this.#isInVain(topology))) {
       return advanced(topology);
@@ -372,26 +391,26 @@ export class TopologyDriver {
     return (this.#random.u32() & 0xffff) * 0x1_0000_0000 + this.#random.u32();
   }
 
-  #turnPage(now: number): void {
-    if (now < this.#pageAt || this.#actions.refusal() !== undefined) return;
-    if (!this.#isPageDue) {
+  #proposeNext(now: number): void {
+    if (now < this.#nextAt || this.#actions.refusal() !== undefined) return;
+    if (!this.#isNextDue) {
       this.#dueSince = undefined;
       return;
     }
     this.#dueSince ??= now;
     if (now - this.#dueSince < rankDelayMs * this.#rank) return;
     try {
-      const next = this.#nextPage();
-      if (next !== undefined) this.#propose(next, now + pageMaxMs, undefined);
+      const next = this.#nextEpoch();
+      if (next !== undefined) this.#propose(next, now + proposalMaxMs, undefined);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      this.#cannotTurn(error.message, now);
+      this.#cannotPropose(error.message, now);
     }
   }
 
-  /** No page follows the one in force, and that is no reason to end: it is said, and tried again later. */
-  #cannotTurn(reason: string, now: number): void {
-    this.#pageAt = now + cannotTurnMs;
+  /** No epoch follows the one in force, and that is no reason to end: it is said, and tried again later. */
+  #cannotPropose(reason: string, now: number): void {
+    this.#nextAt = now + cannotProposeMs;
     this.#context.log.write('alarm', 'page-not-turned', { epoch: this.#context.topology.epoch, reason });
   }
 
@@ -408,7 +427,7 @@ export class TopologyDriver {
     const value = encodeTopology(next);
     if (value.length > VALUE_BYTES_MAX) {
       const fault = `the topology would be ${value.length} bytes long`;
-      if (asked === undefined) this.#cannotTurn(fault, now());
+      if (asked === undefined) this.#cannotPropose(fault, now());
       else this.#fail(asked, 'invalid', fault);
       return;
     }

@@ -121,6 +121,7 @@ export class TopologyHandler implements FamilyHandler {
       refusal: () => this.#refusal,
       isComing: () => this.#coming !== undefined,
       mustRenew: () => this.#votes.mustRenew,
+      voted: () => this.#votes.voted,
     });
   }
 
@@ -179,6 +180,7 @@ export class TopologyHandler implements FamilyHandler {
     // A founding epoch is made of the configuration at each start.
     if (topology.epoch <= (known?.epoch ?? 1)) {
       this.#inForce();
+      this.#learnOwnChoice();
       this.#open(this.#startedAt);
       return;
     }
@@ -192,6 +194,14 @@ export class TopologyHandler implements FamilyHandler {
     this.#context.replica.note(topologyKey, topologyNote(this.#bytes()), { stored }, true);
   }
 
+  /** What the only voter voted for is chosen. It may not get to vote again, where the other member has left by that. */
+  #learnOwnChoice(): void {
+    const { topology, self } = this.#context;
+    const { voted } = this.#votes;
+    if (voted !== undefined && topology.voters.every(({ id }) => id === self))
+      this.#learn(decodeTopology(voted), voted);
+  }
+
   /** More is missing on the disk than its last writes: what it said of votes is not to be relied upon. */
   forgetVotes(): void {
     this.#votes.forget();
@@ -202,7 +212,7 @@ export class TopologyHandler implements FamilyHandler {
     this.#driver.stop();
   }
 
-  /** The start is done once those who are live were heard, and nobody who is reached knows a later epoch. */
+  /** The start is done once those who are connected were heard, and nobody who is reached knows a later epoch. */
   #open(now: number): void {
     if (this.#started === undefined || this.#epoch === 0) return;
     const waitedMs = now - this.#startedAt;
@@ -214,15 +224,15 @@ export class TopologyHandler implements FamilyHandler {
 
   #isAllHeard(waitedMs: number): boolean {
     let all = true;
-    let live = true;
+    let connected = true;
     for (const link of this.#context.links.all()) {
       if (this.#watch.isHeard(link)) continue;
       all = false;
-      if (link.live) live = false;
+      if (link.up) connected = false;
     }
     // Without an epoch of one's own to go by, one that is out of date by years is no choice.
     if (this.#isDamaged && !all && !this.#watch.isAnyHeard) return false;
-    return all || (live && waitedMs >= PAST_WAIT_MS) || waitedMs >= 3 * PAST_WAIT_MS;
+    return all || (connected && waitedMs >= PAST_WAIT_MS) || waitedMs >= 3 * PAST_WAIT_MS;
   }
 
   #finish(error: CodedError | undefined): void {

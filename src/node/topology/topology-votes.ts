@@ -80,6 +80,11 @@ export class TopologyVotes {
     return this.#isTold && this.#context.topology.epoch > this.#lastSilent;
   }
 
+  /** What it voted for as the next epoch, if anything. */
+  get voted(): Uint8Array | undefined {
+    return this.#acceptor.state.vote?.value;
+  }
+
   /** Whether it votes again once there are later epochs. */
   get mustRenew(): boolean {
     return this.#abstainsAt !== ABSTAINS_ALWAYS && this.#context.topology.epoch <= this.#lastSilent;

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { ByteString } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
+import { topologyKey } from '../../../src/node/topology/topology-note.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import type { TopologyPhase } from '../../../src/topology/topology.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
@@ -104,6 +105,28 @@ describe('who goes', () => {
     assert.equal(cluster.untilSteady().has('n4'), false);
     cluster.finish();
   });
+
+  for (const nodes of [2, 3]) {
+    it(`is not waited for by ${nodes - 1} that voted for its leave and ended before they stored it`, () => {
+      const cluster = new TopologyCluster({ nodes, ...alone });
+      const staying = cluster.ids.slice(1);
+      cluster.mustBegin('n1', { kind: 'leave', id: 'n1' });
+      const knowsLast = () =>
+        cluster.seat('n1').events.filter((event) => event === 'topology-learned').length === 3;
+      untilAllAt(cluster, 'switch');
+      const before = cluster.seat('n2').storage.entries.get(topologyKey)!;
+      stepUntil(cluster, 'n1 knows the last epoch', knowsLast);
+      for (const id of staying) {
+        cluster.kill(id);
+        cluster.seat(id).storage.entries.set(topologyKey, before);
+      }
+      cluster.advance(100);
+      assert.equal(hasLeft(cluster, 'n1'), true);
+      cluster.remove('n1');
+      for (const id of staying) cluster.restart(id);
+      assert.equal(cluster.untilSteady().has('n1'), false);
+    });
+  }
 
   it('does not wait for a node that is down', () => {
     const cluster = lateCopy();
