@@ -116,7 +116,7 @@ export const REQUEST_BUGS: readonly PlantedBug[] = [
     patches: [
       {
         file: 'src/node/requests/reads.ts',
-        sound: 'if (this.#shared.size > 0) this.#shared.clear();',
+        sound: 'if (this.#shared.size > 0) this.#shared = new Map();',
         broken: '',
       },
     ],

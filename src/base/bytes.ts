@@ -12,6 +12,7 @@
 
 import { assert } from './assert.ts';
 import { CodedError } from './errors.ts';
+import { Slab } from './slab.ts';
 
 /** A string of which each char is one byte. */
 export type ByteString = string;
@@ -102,7 +103,7 @@ export function readU48(bytes: Uint8Array, offset: number): number {
 /** Writes an unsigned 48-bit integer at `offset`. */
 export function writeU48(bytes: Uint8Array, offset: number, value: number): void {
   const high = Math.floor(value / u32);
-  const low = (value % u32) | 0;
+  const low = value | 0;
   bytes[offset] = high >>> 8;
   bytes[offset + 1] = high;
   bytes[offset + 2] = low >>> 24;
@@ -127,6 +128,22 @@ export function writeU32(bytes: Uint8Array, offset: number, value: number): void
   bytes[offset + 3] = value;
 }
 
+/** Doubles go through here: a `DataView` of a small array would move that out of the heap. */
+const double = new DataView(new ArrayBuffer(8));
+
+/** The IEEE 754 double at `offset`. */
+export function readF64(bytes: Uint8Array, offset: number): number {
+  double.setUint32(0, readU32(bytes, offset));
+  double.setUint32(4, readU32(bytes, offset + 4));
+  return double.getFloat64(0);
+}
+
+export function writeF64(bytes: Uint8Array, offset: number, value: number): void {
+  double.setFloat64(0, value);
+  writeU32(bytes, offset, double.getUint32(0));
+  writeU32(bytes, offset + 4, double.getUint32(4));
+}
+
 /**
  * A growing byte buffer. `take` hands out what was written and starts over in a new buffer, so what
  * was handed out is never written again.
@@ -135,8 +152,9 @@ export class ByteWriter {
   bytes: Uint8Array;
   length = 0;
 
-  constructor(capacity = 1024) {
-    this.bytes = new Uint8Array(capacity);
+  /** @param slab where its first memory comes from */
+  constructor(capacity = 1024, slab?: Slab) {
+    this.bytes = slab === undefined ? new Uint8Array(capacity) : slab.take(capacity);
   }
 
   /** Makes room for `count` more bytes. Doubling keeps the copying linear. */
@@ -174,7 +192,7 @@ export class ByteWriter {
   /** An IEEE 754 double. */
   f64(value: number): void {
     this.reserve(8);
-    new DataView(this.bytes.buffer, this.bytes.byteOffset).setFloat64(this.length, value);
+    writeF64(this.bytes, this.length, value);
     this.length += 8;
   }
 
@@ -235,6 +253,13 @@ export class ByteWriter {
   }
 }
 
+const briefSlab = new Slab();
+
+/** A writer of a few bytes that nobody keeps for longer than a request takes (`slab.ts`). */
+export function briefWriter(capacity: number): ByteWriter {
+  return new ByteWriter(capacity, briefSlab);
+}
+
 /** Reads what a `ByteWriter` wrote. Reading past the end is a `CodedError` (`protocol`), not a bug. */
 export class ByteReader {
   readonly bytes: Uint8Array;
@@ -282,8 +307,7 @@ export class ByteReader {
   }
 
   f64(): number {
-    const at = this.need(8);
-    return new DataView(this.bytes.buffer, this.bytes.byteOffset).getFloat64(at);
+    return readF64(this.bytes, this.need(8));
   }
 
   /** A view of the next `count` bytes, not a copy. */

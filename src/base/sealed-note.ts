@@ -5,7 +5,7 @@
  * live rows dead, here and, since it is passed on, everywhere. So a record that fails its checksum counts as absent.
  */
 
-import { readU32, writeU32 } from './bytes.ts';
+import { type ByteWriter, readU32, writeU32 } from './bytes.ts';
 import { crc32 } from './crc32.ts';
 
 const crcBytes = 4;
@@ -16,6 +16,12 @@ export function sealed(body: Uint8Array): Uint8Array {
   note.set(body);
   writeU32(note, body.length, crc32(body));
   return note;
+}
+
+/** The same of what was written, without a copy. */
+export function sealedInPlace(writer: ByteWriter): Uint8Array {
+  writer.u32(crc32(writer.view()));
+  return writer.view();
 }
 
 /** A copy of a stored record of any length; undefined if it is damaged, or was stored without a checksum. */

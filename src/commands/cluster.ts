@@ -2,7 +2,7 @@
  * CLUSTER: the ring, told the way Redis Cluster tells it, so that cluster-aware clients go straight to a
  * node that holds the key.
  *
- * The picture to have in mind: Redis knows a master and its replicas for a range of slots; Dure knows a
+ * Redis knows a master and its replicas for a range of slots; Dure knows a
  * preference list. So the first *live* node of the list is shown as the master of the slots, the other live
  * ones as replicas, and a node is master for some slots and replica for others. That is only advice: any
  * node serves any key, and MOVED and ASK are sent only by a node that serves no more (`redirect.ts`).

@@ -4,7 +4,7 @@
  */
 
 import { assert, unreachable } from '../base/assert.ts';
-import { type ByteString, equalBytes } from '../base/bytes.ts';
+import { equalBytes } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type {
   KeysApi,
@@ -217,9 +217,10 @@ function transactionProgram(scripts: ScriptsContext, script: Program): Program {
       return { command, own, keys: storedKeysOf(command, own, database) };
     });
     const isOne = steps.length === 1 && watched.length === 0;
-    const all = [...watched.map(({ key }) => key), ...steps.flatMap(({ keys }) => keys)];
     return {
-      keys: isOne ? steps[0]!.keys : [...new Set(all)],
+      keys: isOne
+        ? steps[0]!.keys
+        : [...new Set([...watched.map(({ key }) => key), ...steps.flatMap(({ keys }) => keys)])],
       run(view): UpdateReply {
         if (!watched.every((key) => isUnchanged(view, key))) return null;
         const data = new ViewData(view, UPDATES, programs, eventClasses, outbox);
@@ -234,6 +235,10 @@ function transactionProgram(scripts: ScriptsContext, script: Program): Program {
       },
     };
   };
+  return programOf(prepare);
+}
+
+function programOf(prepare: (args: readonly Uint8Array[]) => PreparedProgram): Program {
   return {
     prepare,
     keysOf: (args) => prepare(args).keys,
@@ -246,22 +251,22 @@ const scriptReplyBytesMax = 16 * 1024 * 1024;
 
 /** The program that runs a script. */
 function scriptProgram(scripts: ScriptsContext): Program {
-  return {
-    keysOf(args): readonly ByteString[] {
-      const { database, keys, keyFound } = decodeScript(args);
-      return keyFound === '' ? keys.map((key) => databasePrefix(database) + key) : [keyFound];
-    },
-    run(view, args): UpdateReply {
-      const run = decodeScript(args);
-      const events: Published[] = [];
-      const data = new ViewData(view, UPDATES, ofCommands, run.eventClasses, events);
-      const { reply: answer, published } = scripts.run(data, run);
-      const reply = encodeScriptResult({ reply: answer, published: [...events, ...published] });
-      if (reply.length <= scriptReplyBytesMax) return reply;
-      const message = `a script may answer ${scriptReplyBytesMax} bytes; nothing was written`;
-      throw new CodedError('invalid', 'fail', message);
-    },
-  };
+  return programOf((args) => {
+    const run = decodeScript(args);
+    const { database, keys, keyFound } = run;
+    return {
+      keys: keyFound === '' ? keys.map((key) => databasePrefix(database) + key) : [keyFound],
+      run(view): UpdateReply {
+        const events: Published[] = [];
+        const data = new ViewData(view, UPDATES, ofCommands, run.eventClasses, events);
+        const { reply: answer, published } = scripts.run(data, run);
+        const reply = encodeScriptResult({ reply: answer, published: [...events, ...published] });
+        if (reply.length <= scriptReplyBytesMax) return reply;
+        const message = `a script may answer ${scriptReplyBytesMax} bytes; nothing was written`;
+        throw new CodedError('invalid', 'fail', message);
+      },
+    };
+  });
 }
 
 /** What a node is made with. @param scripts those of this node, see `scriptsContext` */

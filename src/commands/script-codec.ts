@@ -5,7 +5,7 @@
  * the protocol between nodes: change them only by adding. The reply is an array of that of the script and what it published.
  */
 
-import { BYTES_EMPTY, ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../base/bytes.ts';
+import { BYTES_EMPTY, ByteReader, type ByteString, briefWriter, byteString, bytesOf } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { Script } from '../ports/scripts.ts';
 import type { RespValue } from '../resp/value.ts';
@@ -34,12 +34,12 @@ export interface ScriptRun {
   /** A key that it is known to use though it names none, as it is stored; else empty. */
   readonly keyFound: ByteString;
   /** What its user may do (`Rights.encode`); left out for everything. */
-  readonly rights?: Uint8Array;
+  readonly rights?: Uint8Array | undefined;
 }
 
 export function encodeScript(run: ScriptRun): Uint8Array[] {
   const { script, keys, args, database, isReadOnly, seed, keyFound, name, eventClasses, rights } = run;
-  const head = new ByteWriter(64);
+  const head = briefWriter(64);
   head.u8(isReadOnly ? isReadOnlyFlag : 0);
   head.u8(database);
   head.u32(seed);
@@ -78,7 +78,7 @@ export function decodeScript(given: readonly Uint8Array[]): ScriptRun {
     keyFound,
     name,
     eventClasses,
-    ...(rights === undefined ? {} : { rights }),
+    rights,
   };
 }
 

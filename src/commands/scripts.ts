@@ -70,23 +70,25 @@ function run(call: Call, { sha, source }: Script, mayWrite: boolean): void {
 }
 
 /** Whatever node runs it, a script may do what its user may. */
-export function rightsOf({ account }: Session): { readonly rights?: Uint8Array } {
-  return account.rights === undefined ? {} : { rights: account.rights.encode() };
+export function rightsOf({ account }: Session): Uint8Array | undefined {
+  return account.rights?.encode();
 }
 
 /** Runs a script where its keys are, and answers the call. `args` of the call are: name, script, numkeys, keys, arguments. */
 export function runScriptOf(call: Call, what: Pick<ScriptRun, 'script' | 'name' | 'isReadOnly'>): void {
   const { keys, args, command, context, session } = call;
-  if (keys.some((key) => slotOf(key) !== slotOf(keys[0]!))) refuse(ERROR_SCRIPT_SLOT);
+  if (keys.length > 1 && keys.some((key) => slotOf(key) !== slotOf(keys[0]!))) refuse(ERROR_SCRIPT_SLOT);
   const script: ScriptRun = {
-    ...what,
-    keys: keysOf(command, args),
+    script: what.script,
+    name: what.name,
+    isReadOnly: what.isReadOnly,
+    keys: session.database === 0 ? keys : keysOf(command, args),
     args: args.slice(3 + keys.length),
     database: session.database,
     seed: context.scripts.seed(),
     keyFound: '',
     eventClasses: call.data.eventClasses,
-    ...rightsOf(session),
+    rights: rightsOf(session),
   };
   const [key] = keys;
   if (key !== undefined) {

@@ -3,7 +3,8 @@
  * largest. The last of them are kept, with the beginning of their arguments.
  */
 
-import { type ByteString, bytesOf } from '../base/bytes.ts';
+import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../base/bytes.ts';
+import { Slab } from '../base/slab.ts';
 import type { RespValue } from '../resp/value.ts';
 
 const lengthDefault = 128;
@@ -22,9 +23,16 @@ export interface LoggedCall {
   readonly amount: number;
 }
 
+interface Entry extends Omit<LoggedCall, 'args'> {
+  readonly id: number;
+  /** See `beginningsOf`. */
+  readonly beginnings: Uint8Array;
+}
+
 export class CallLog {
   /** The last first. */
-  readonly #entries: { readonly user: ByteString; readonly shown: readonly RespValue[] }[] = [];
+  readonly #entries: Entry[] = [];
+  readonly #slab: Slab = new Slab();
   #next = 0;
   /** What reaches it is kept; infinity: nothing is. */
   least: number;
@@ -44,11 +52,8 @@ export class CallLog {
   }
 
   note({ args, address, name, user, endedAt, amount }: LoggedCall): void {
-    const words = args.slice(0, args.length > argumentsMax ? argumentsMax - 1 : argumentsMax).map(shortened);
-    if (words.length < args.length) words.push(bytesOf(`... (${args.length - words.length} more arguments)`));
-    const seconds = Math.floor(endedAt / 1000);
-    const shown = [this.#next++, seconds, Math.round(amount), words, address, bytesOf(name)];
-    this.#entries.unshift({ user, shown });
+    const beginnings = beginningsOf(args, this.#slab);
+    this.#entries.unshift({ id: this.#next++, beginnings, address, name, user, endedAt, amount });
     if (this.#entries.length > this.#lengthMax) this.#entries.pop();
   }
 
@@ -59,7 +64,7 @@ export class CallLog {
   /** @param user whose commands alone are told; those of all if left out */
   last(count: number, user?: ByteString): readonly RespValue[] {
     const told = this.#entries.filter((entry) => user === undefined || entry.user === user);
-    return told.slice(0, count).map(({ shown }) => shown);
+    return told.slice(0, count).map(shown);
   }
 
   clear(): void {
@@ -67,12 +72,32 @@ export class CallLog {
   }
 }
 
-function shortened(argument: Uint8Array): Uint8Array {
-  const more = argument.length - argumentBytesMax;
-  if (more <= 0) return argument.slice();
-  const note = bytesOf(`... (${more} more bytes)`);
-  const short = new Uint8Array(argumentBytesMax + note.length);
-  short.set(argument.subarray(0, argumentBytesMax));
-  short.set(note, argumentBytesMax);
-  return short;
+/**
+ * How many arguments there are, and length and first bytes of those that are shown. At an overloaded node each command is slow, so
+ * words are made only for who asks.
+ */
+function beginningsOf(args: readonly Uint8Array[], slab: Slab): Uint8Array {
+  const kept = args.length > argumentsMax ? args.slice(0, argumentsMax - 1) : args;
+  let bytes = 4;
+  for (const { length } of kept) bytes += 4 + Math.min(length, argumentBytesMax);
+  const writer = new ByteWriter(bytes, slab);
+  writer.u32(args.length);
+  for (const arg of kept) {
+    writer.u32(arg.length);
+    writer.raw(arg.length > argumentBytesMax ? arg.subarray(0, argumentBytesMax) : arg);
+  }
+  return writer.bytes;
+}
+
+function shown({ id, beginnings, address, name, endedAt, amount }: Entry): RespValue {
+  const reader = new ByteReader(beginnings);
+  const count = reader.u32();
+  const words: ByteString[] = [];
+  while (reader.remaining > 0) {
+    const length = reader.u32();
+    const word = byteString(reader.raw(Math.min(length, argumentBytesMax)));
+    words.push(word.length < length ? `${word}... (${length - word.length} more bytes)` : word);
+  }
+  if (words.length < count) words.push(`... (${count - words.length} more arguments)`);
+  return [id, Math.floor(endedAt / 1000), Math.round(amount), words.map(bytesOf), address, bytesOf(name)];
 }

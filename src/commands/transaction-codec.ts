@@ -6,7 +6,7 @@
  * array of the replies in RESP3, or null where something that was watched has changed. Short ones are answered as they are.
  */
 
-import { ByteReader, type ByteString, ByteWriter } from '../base/bytes.ts';
+import { ByteReader, type ByteString, type ByteWriter, briefWriter } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { UpdateReply } from '../node/api/api.ts';
 import { encodeReply, writeArrayHeader } from '../resp/encoder.ts';
@@ -35,14 +35,14 @@ export interface SlotTransaction {
   /** See `KeysApi`. */
   readonly eventClasses: number;
   /** See `ScriptRun`: for scripts in it. */
-  readonly rights?: Uint8Array;
+  readonly rights?: Uint8Array | undefined;
   /** The name of each command and its arguments. */
   readonly commands: readonly (readonly Uint8Array[])[];
 }
 
 export function encodeTransaction(transaction: SlotTransaction): readonly Uint8Array[] {
   const { database, watched, protocol = 2, eventClasses, rights, commands } = transaction;
-  const writer = new ByteWriter(64);
+  const writer = briefWriter(64);
   writer.u8(database);
   writer.u32(watched.length);
   for (const { key, context, isThere } of watched) {
@@ -56,9 +56,11 @@ export function encodeTransaction(transaction: SlotTransaction): readonly Uint8A
     writer.u16(eventClasses);
     if (rights !== undefined) writer.blob(rights);
   }
-  const counts = new ByteWriter(4 * commands.length);
+  const counts = briefWriter(4 * commands.length);
   for (const args of commands) counts.u32(args.length);
-  return [writer.view(), counts.view(), ...commands.flat()];
+  const all = [writer.view(), counts.view()];
+  for (const args of commands) for (const arg of args) all.push(arg);
+  return all;
 }
 
 /** Whether a transaction depends on keys that were watched. */
@@ -70,7 +72,8 @@ export function isWatched([head]: readonly Uint8Array[]): boolean {
 }
 
 /** @throws CodedError `protocol` for what `encodeTransaction` never makes. */
-export function decodeTransaction([head, counts, ...args]: readonly Uint8Array[]): SlotTransaction {
+export function decodeTransaction(args: readonly Uint8Array[]): SlotTransaction {
+  const [head, counts] = args;
   if (head === undefined || counts === undefined) throw broken();
   const reader = new ByteReader(head);
   const database = reader.u8();
@@ -86,7 +89,7 @@ export function decodeTransaction([head, counts, ...args]: readonly Uint8Array[]
   const rights = reader.remaining > 0 ? reader.blob() : undefined;
   const lengths = new ByteReader(counts);
   const commands: (readonly Uint8Array[])[] = [];
-  let at = 0;
+  let at = 2;
   while (lengths.remaining > 0) {
     const end = at + lengths.u32();
     if (end === at || end > args.length) throw broken();
@@ -94,8 +97,7 @@ export function decodeTransaction([head, counts, ...args]: readonly Uint8Array[]
     at = end;
   }
   if (at !== args.length) throw broken();
-  const ofUser = rights === undefined ? {} : { rights };
-  return { database, watched, protocol, eventClasses, ...ofUser, commands };
+  return { database, watched, protocol, eventClasses, rights, commands };
 }
 
 function broken(): CodedError {
@@ -110,7 +112,7 @@ const replyLimits = {
 };
 
 export function encodeReplies(replies: readonly RespValue[]): Uint8Array {
-  const writer = new ByteWriter(64);
+  const writer = briefWriter(64);
   writeList(writer, replies);
   return writer.view();
 }

@@ -210,7 +210,7 @@ class Execution {
     for (const at of part) context.statistics.countCall(this.#queued[at]!.index);
     const { database, protocol } = session;
     const { eventClasses } = data;
-    const rest = { protocol, eventClasses, ...rightsOf(session), commands };
+    const rest = { protocol, eventClasses, rights: rightsOf(session), commands };
     const args = encodeTransaction({ database, watched: this.#watched, ...rest });
     data.update(key, EXEC_PROGRAM, args, requestOptions, (error, reply, progress) => {
       if (progress !== undefined) session.noteWrite(progress);
@@ -257,8 +257,8 @@ export function performTogether(calls: readonly Call[], then: () => void = () =>
   bringSources(first, queued, (commands) => {
     const { database, protocol } = session;
     const { eventClasses } = data;
-    const rest = { protocol, eventClasses, ...rightsOf(session), commands };
-    const args = encodeTransaction({ database, watched: [], ...rest });
+    const rights = rightsOf(session);
+    const args = encodeTransaction({ database, watched: [], protocol, eventClasses, rights, commands });
     data.update(key, EXEC_PROGRAM, args, requestOptions, (error, reply, progress) => {
       if (error?.code === 'invalid' && calls.length > 1) {
         performInTurn(calls, then);

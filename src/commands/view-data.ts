@@ -18,13 +18,9 @@ import type {
   WriteDone,
 } from '../node/api/api.ts';
 import { EVENTS_MISS, EVENTS_NEW } from '../node/api/events.ts';
-import { rowKeyOf } from '../rows/key.ts';
-import { encodeRow, KIND_TOMBSTONE, type RowBody } from '../rows/row.ts';
+import { KIND_TOMBSTONE, type RowBody, rowOfBody } from '../rows/row.ts';
 import { eventsOf } from './key-events.ts';
 import { KEY_EVENT, type Published } from './outbox.ts';
-
-/** Rows are made for their bodies here: nobody looks at their stamps. */
-const anyStamp = { time: 1, logical: 0, actor: 1, counter: 1 };
 
 /** Errors that one command answers with, while the others of its transaction go on. */
 const ownErrors: ReadonlySet<ErrorCode> = new Set(['pair-too-large', 'clock-offset', 'siblings']);
@@ -92,7 +88,7 @@ export class ViewData implements KeysApi {
     const isMissed = body === undefined && isSilent !== true;
     if (isMissed && (this.eventClasses & EVENTS_MISS) !== 0) this.tell(key, 'keymiss');
     if (body instanceof CodedError) done(body, undefined);
-    else done(undefined, body === undefined ? undefined : encodeRow(rowKeyOf(key), body, anyStamp));
+    else done(undefined, body === undefined ? undefined : rowOfBody(body));
   }
 
   readVersions(key: ByteString, _options: RequestOptions, done: VersionsDone): void {

@@ -8,6 +8,7 @@
 import { assert } from '../base/assert.ts';
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
+import { Slab } from '../base/slab.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import type { Log } from '../ports/log.ts';
 import type { Random } from '../ports/random.ts';
@@ -88,6 +89,7 @@ export class EngineStorage implements Storage {
   readonly #jobs: JobRunner;
   /** Rows read from the tree lately. */
   readonly #rows: Cache<ByteString, Uint8Array>;
+  readonly #slab: Slab = new Slab();
   /** Logs that are not flushed, newest first. */
   #logs: LogInMemory[];
   /** The one that is being written. */
@@ -188,9 +190,11 @@ export class EngineStorage implements Storage {
     const row = this.#undamaged(() => this.#tree.find(key, hash));
     const value = row === undefined || row.isDeleted ? undefined : this.#tree.valueOf(row, true);
     if (this.#tree.fileReads > reads) this.#getsFromFiles++;
-    // A copy does not hold back the memory of a block, which may be used again.
-    const own = value !== undefined && value.buffer.byteLength > value.length ? value.slice() : value;
-    if (own !== undefined && this.#rows.isAskedAgain(hash)) this.#rows.put(key, own, key.length + own.length);
+    if (value === undefined) return undefined;
+    // The memory that it was read to is used again. What is kept must not hold back a slab.
+    if (!this.#rows.isAskedAgain(hash)) return this.#slab.copy(value);
+    const own = value.slice();
+    this.#rows.put(key, own, key.length + own.length);
     return own;
   }
 

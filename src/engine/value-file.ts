@@ -64,7 +64,7 @@ export class ValueFile {
 
   /**
    * @param into where a value may go that is not packed, at least as long: it is good until the next one then
-   * @param passing where a packed block goes instead of the cache: the same
+   * @param passing where a value goes, or a packed block instead of the cache: the same
    * @throws CodedError `corrupt` if the bytes are not those that were written
    */
   read(
@@ -79,7 +79,7 @@ export class ValueFile {
       return new Uint8Array(block.buffer, block.byteOffset + check, length);
     }
     host.fileReads++;
-    const value = into?.subarray(0, length) ?? new Uint8Array(length);
+    const value = (into ?? passing?.memory(length))?.subarray(0, length) ?? new Uint8Array(length);
     if (this.file.read(at, value) !== length || crc32(value) !== check) throw this.#damage(at);
     return value;
   }

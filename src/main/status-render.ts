@@ -1,5 +1,5 @@
 /**
- * The picture of a cluster as text: a line a node, the verdict, what is wrong and what to do.
+ * The state of a cluster as text: a line a node, the verdict, what is wrong and what to do.
  *
  * Where the terminal is too narrow the columns that matter least are left out, and the last line says so. A
  * cell is coloured by how much it should worry, never by colour alone: the words say it too.

@@ -9,9 +9,10 @@
  * replica's rows, and repair, hints and moves never carry it. See docs/design/strict.md.
  */
 
-import { ByteReader, type ByteString, ByteWriter } from '../base/bytes.ts';
+import { ByteReader, type ByteString, ByteWriter, briefWriter } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
-import { sealed, unsealedBody } from '../base/sealed-note.ts';
+import { sealed, sealedInPlace, unsealedBody } from '../base/sealed-note.ts';
+import { Slab } from '../base/slab.ts';
 import { type Ballot, compareBallots, isBelow, readBallot, writeBallot } from '../paxos/ballot.ts';
 import type { Storage } from '../ports/storage.ts';
 import { META_PREFIX, type RowKey, rowKeySlot } from '../rows/key.ts';
@@ -70,6 +71,8 @@ export type RecordVerdict = 'taken' | 'outbid' | 'late';
 export const REDO_PREFIX: ByteString = `${META_PREFIX}record`;
 /** The same for promises; the group follows. */
 const promisePrefix: ByteString = `${META_PREFIX}promise`;
+/** For rows of records that were read: all are dropped within seconds. */
+const slab = new Slab();
 const notesPerPage = 1000;
 const noRows: ReadonlyMap<RowKey, Row> = new Map();
 
@@ -106,7 +109,7 @@ export function readRecord(reader: ByteReader): RedoRecord {
   const rows: Map<RowKey, Row> = new Map();
   for (let left = reader.u32(); left > 0; left--) {
     const rowKey = reader.text();
-    rows.set(rowKey, reader.blob().slice());
+    rows.set(rowKey, slab.copy(reader.blob()));
   }
   return { ballot, number, ancestors, rows };
 }
@@ -233,7 +236,8 @@ export class RedoRecords {
   /** Time of the oldest row that is in a record of one of the slots, and perhaps in nobody's rows; Infinity for none. */
   oldestOpenTime(slotFirst: number, slotEnd: number): number {
     let oldest = Number.POSITIVE_INFINITY;
-    for (let slot = slotFirst; slot < slotEnd && this.#states.size > 0; slot++) {
+    for (let slot = slotFirst; slot < slotEnd && this.#full.size > 0; slot++) {
+      if (!this.#full.has(slot)) continue;
       for (const row of this.record(slot)?.rows.values() ?? []) oldest = Math.min(oldest, rowTime(row));
     }
     return oldest;
@@ -353,9 +357,9 @@ function encodeRecord(record: RedoRecord): Uint8Array {
   // What the rows take is known: a writer that grows copies them over and over.
   let bytes = 128;
   for (const [rowKey, row] of record.rows) bytes += rowKey.length + row.length + 6;
-  const writer = new ByteWriter(bytes);
+  const writer = briefWriter(bytes);
   writeRecord(writer, record);
-  return sealed(writer.view());
+  return sealedInPlace(writer);
 }
 
 function decodeState(note: Uint8Array): SlotState | undefined {

@@ -319,10 +319,12 @@ export class Collection {
     const layout = this.#layout;
     const rows: Map<RowKey, Row> = new Map();
     const origins = this.#origins();
-    const written = [...origins.keys()]
-      .flatMap((name) => layout.entries.get(name) ?? [])
-      .filter(({ part }) => part === undefined)
-      .sort((a, b) => (a.name < b.name ? -1 : 1));
+    const written: Entry[] = [];
+    for (const name of origins.keys()) {
+      const entry = layout.entries.get(name);
+      if (entry !== undefined && entry.part === undefined) written.push(entry);
+    }
+    written.sort((a, b) => (a.name < b.name ? -1 : 1));
     layout.kind = this.#kind;
     const isTooLarge = this.mayPart && this.#bytes > this.#partLimits.headBytes && written.length > 0;
     if (isTooLarge) layout.parts ??= new Parts(this.#partLimits);
@@ -379,7 +381,8 @@ export class Collection {
     const letterOfSeries = letter.toUpperCase();
     const isAnew = this.#steps.some(({ name }) => name === undefined);
     if (this.#isAllShown && !isAnew) {
-      const changed = new Set(Array.from(origins.keys(), (own) => letter + own));
+      const changed: Set<ByteString> = new Set();
+      for (const own of origins.keys()) changed.add(letter + own);
       return ({ name = '' }) => !changed.has(name);
     }
     return ({ name = '' }) => {
@@ -392,15 +395,12 @@ export class Collection {
   }
 
   #sibling({ name, value }: Entry, event: WriteEvent): Sibling<Version> {
-    return {
-      event,
-      name: letterOf(this.#kind) + name,
-      value: { kind: this.#kind, ...(value as NamedValue) },
-    };
+    const { value: bytes, expireAt } = value as NamedValue;
+    return this.#said(letterOf(this.#kind) + name, bytes, event, expireAt);
   }
 
-  #said(name: ByteString, value: Uint8Array, event: WriteEvent): Sibling<Version> {
-    return { event, name, value: { kind: this.#kind, value, expireAt: 0 } };
+  #said(name: ByteString, value: Uint8Array, event: WriteEvent, expireAt = 0): Sibling<Version> {
+    return { event, name, value: { kind: this.#kind, expireAt, value } };
   }
 
   /** What the head says beside its values, where it is news. */

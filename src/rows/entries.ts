@@ -3,19 +3,19 @@
  * name puts another in its place, so that what was there can be put back.
  */
 
-import type { ByteString } from '../base/bytes.ts';
+import { type ByteString, readF64, writeF64 } from '../base/bytes.ts';
 import { MergeSort } from '../base/merge-sort.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import { Ordered, type Spot } from '../base/ordered.ts';
 import type { Entry, NamedValue } from './part.ts';
 
 export function scoreOfValue({ value }: NamedValue): number {
-  return new DataView(value.buffer, value.byteOffset).getFloat64(0);
+  return readF64(value, 0);
 }
 
 export function valueOfScore(score: number): NamedValue {
   const value = new Uint8Array(8);
-  new DataView(value.buffer).setFloat64(0, score);
+  writeF64(value, 0, score);
   return { value, expireAt: 0 };
 }
 

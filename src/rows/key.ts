@@ -31,8 +31,20 @@ const keyEnd = '\x00\x00';
 const shortKeyLength = 60;
 const openBrace = 0x7b;
 
+/** An update asks for the same key many times in a row, and the same string need not be hashed again. */
+let lastKey: ByteString | undefined;
+let lastRowKey: RowKey = '';
+
 /** The row key of a whole key (a string, or the head of a collection). */
 export function rowKeyOf(key: ByteString): RowKey {
+  if (key !== lastKey) {
+    lastRowKey = makeRowKey(key);
+    lastKey = key;
+  }
+  return lastRowKey;
+}
+
+function makeRowKey(key: ByteString): RowKey {
   const length = key.length;
   if (length > shortKeyLength) return rowKeyOfAny(key);
   const codes = codesOf(length + 4);

@@ -152,7 +152,7 @@ export function digestValue([high, low]: Digest): Uint8Array {
   const writer = new ByteWriter(8);
   writer.u32(high);
   writer.u32(low);
-  return writer.take();
+  return writer.bytes;
 }
 
 export function isSameDigest(a: Digest | undefined, b: Digest | undefined): boolean {

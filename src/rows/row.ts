@@ -75,6 +75,15 @@ export function encodeRow(rowKey: RowKey, body: RowBody, stamp: StampParts): Row
   return encodeInto(slab.take(ROW_HEADER_BYTES + body.value.length), rowKey, body, stamp);
 }
 
+/** A row for who only reads its body. It has neither stamp nor checksum, so no replica takes it. */
+export function rowOfBody({ kind, value, expireAt }: RowBody): Row {
+  const row = slab.take(ROW_HEADER_BYTES + value.length);
+  row[1] = kind;
+  writeU48(row, 22, expireAt);
+  row.set(value, ROW_HEADER_BYTES);
+  return row;
+}
+
 let passing: Row = new Uint8Array(0);
 
 /** As `encodeRow`, for a row that is copied at once: its bytes are only good until the next call. */

@@ -53,6 +53,8 @@ export class LuaScripts implements ScriptEngine<RespValue> {
   readonly #version: string;
   readonly #log: Log;
   #room: Room | undefined;
+  /** The last one: clients that use EVAL send the same source again and again. */
+  #hashed: Script | undefined;
   /** Where the error happened that ended the script: `on @user_script:3.` */
   #place = '';
 
@@ -69,7 +71,9 @@ export class LuaScripts implements ScriptEngine<RespValue> {
   }
 
   sha1(bytes: Uint8Array): string {
-    return sha1Of(bytes);
+    if (this.#hashed === undefined || Buffer.compare(this.#hashed.source, bytes) !== 0)
+      this.#hashed = { sha: sha1Of(bytes), source: new Uint8Array(bytes) };
+    return this.#hashed.sha;
   }
 
   problemOf(source: Uint8Array): RespValue | undefined {

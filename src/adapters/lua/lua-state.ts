@@ -7,6 +7,7 @@
  */
 
 import { type ByteString, byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
+import { Slab } from '../../base/slab.ts';
 import { BOOLEAN, GLOBALS, type LuaExports, NUMBER, REGISTRY, STRING } from './lua-exports.ts';
 import { LuaMachine, LuaPanic } from './lua-machine.ts';
 
@@ -58,6 +59,8 @@ export class LuaState {
   /** The main state. */
   readonly main: number;
   readonly #buffer: number;
+  /** For strings that leave the machine: arguments of commands, and replies. */
+  readonly #slab: Slab = new Slab();
   readonly #lengthAt: number;
   /** `string.format`. */
   readonly #format: number;
@@ -149,7 +152,7 @@ export class LuaState {
   }
 
   bytesAt(L: number, index: number): Uint8Array {
-    return this.viewAt(L, index).slice();
+    return this.#slab.copy(this.viewAt(L, index));
   }
 
   textAt(L: number, index: number): ByteString {

@@ -251,7 +251,7 @@ export class Links implements Liveness, MembershipActions {
   /** What `write` has to say to a member goes in one frame: whoever gets any of it gets all, in one turn. */
   together(write: () => void): void {
     // None of the frames is full now, so that there is room.
-    for (const link of [...this.#dirty]) if (link.writer.length > frameBytesFull) this.#send(link);
+    for (const link of this.#dirty) if (link.writer.length > frameBytesFull) this.#send(link);
     this.#isTogether = true;
     try {
       write();

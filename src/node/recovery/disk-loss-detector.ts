@@ -56,7 +56,7 @@ const storeEveryMs = 1000;
 
 /** What this node knows of its own disk, for status and metrics. */
 export interface DiskLossFigures {
-  /** `sure`; `asking`: the others are not heard yet; `new`, `lost`: partitions have to be vouched for first. */
+  /** `sure`; `asking`: the others are not heard yet; `new`, `lost`: partitions have to become ready first. */
   readonly state: 'sure' | 'asking' | 'new' | 'lost';
   /** How often this node lost its disk. */
   readonly generation: number;

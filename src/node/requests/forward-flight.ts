@@ -159,8 +159,8 @@ export function orByOther(
   deadline: number,
   answer: ForwardDone,
 ): ForwardDone {
-  return (error, ...rest) => {
-    if (!(error instanceof ServedByOther)) answer(error, ...rest);
+  return (error, row, reply, progress) => {
+    if (!(error instanceof ServedByOther)) answer(error, row, reply, progress);
     else new ForwardFlight(context, { ...request, targets: [error.other] }, deadline, answer).start();
   };
 }

@@ -219,7 +219,7 @@ export class PeerHandler implements MessageHandler<Link> {
     } else if (plan.selfIsReplica || strict) {
       this.#context.replica.read(rowKey, owed);
     } else {
-      // On the page before, this node may have been a stand-in.
+      // In the epoch before, this node may have been a stand-in.
       new ReadOfBoth(this.#context, rowKey, plan, owed).start();
     }
     // Nearly all are answered by now, and need no look at the clock.

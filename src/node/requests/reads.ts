@@ -40,7 +40,7 @@ export class Reads {
   readonly #strict: StrictSlots;
   readonly #updates: Updates;
   /** Reads begun this turn, to be joined by others of the same key. */
-  readonly #shared: Map<RowKey, ReadFlight> = new Map();
+  #shared: Map<RowKey, ReadFlight> = new Map();
 
   constructor({ context, policies, admission, rounds, strict }: RequestParts, updates: Updates) {
     this.#context = context;
@@ -53,7 +53,8 @@ export class Reads {
 
   /** Later reads must not share what was begun before. */
   turnEnded(): void {
-    if (this.#shared.size > 0) this.#shared.clear();
+    // Not `clear`: see `young-map.ts`.
+    if (this.#shared.size > 0) this.#shared = new Map();
   }
 
   /**

@@ -38,18 +38,17 @@ import { OwnRead } from './own-read.ts';
 import { knowGuards } from './protocol-5.ts';
 import { ReadFlight } from './read-flight.ts';
 import { vectorPruner } from './vector-pruning.ts';
-import { KeyState } from './view.ts';
+import { KeyState, type Outcome } from './view.ts';
 import { WriteFlight, type WriteRequest } from './write-flight.ts';
 import { nextStamp } from './write-parts.ts';
 
-/** What became of the write of a key. */
-export interface Outcome {
-  readonly error: CodedError | undefined;
-  readonly progress: WriteProgress | undefined;
-}
+/** Each key has its `outcome`. `again`: nothing was written, and the round is to begin anew. */
+type WrittenDone = (again?: 'again') => void;
 
-/** Of each key; undefined: nothing was written, and the round is to begin again. */
-export type Outcomes = ReadonlyMap<KeyState, Outcome> | undefined;
+function endAll(states: readonly KeyState[], outcome: Outcome, done: WrittenDone): void {
+  for (const state of states) state.outcome = outcome;
+  done();
+}
 
 export interface RoundPath {
   /** Monotonic time. */
@@ -66,7 +65,7 @@ export interface RoundPath {
    * @param finishes old records are to be replaced as well (`StrictSlots.finish`)
    */
   confirm(finishes: boolean, done: (failure: CodedError | 'again' | undefined) => void): void;
-  write(states: readonly KeyState[], done: (outcomes: Outcomes) => void): void;
+  write(states: readonly KeyState[], done: WrittenDone): void;
 }
 
 /** Finds out all that a large collection holds, before programs run on it. */
@@ -187,13 +186,12 @@ export class QuorumPath implements RoundPath {
     }
   }
 
-  write(states: readonly KeyState[], done: (outcomes: Outcomes) => void): void {
+  write(states: readonly KeyState[], done: WrittenDone): void {
     if (this.#unchecked.length === 0) {
       this.#write(states, undefined, undefined, done);
       return;
     }
-    const failed = (error: CodedError): void =>
-      done(new Map(states.map((state) => [state, { error, progress: undefined }])));
+    const failed = (error: CodedError): void => endAll(states, { error, progress: undefined }, done);
     let rows: readonly Row[] | undefined;
     try {
       rows = this.#rowsOf(states);
@@ -203,7 +201,7 @@ export class QuorumPath implements RoundPath {
       return;
     }
     this.#guard(states, rows, (outcome) => {
-      if (outcome === 'again') done(undefined);
+      if (outcome === 'again') done('again');
       else if (outcome instanceof CodedError) failed(outcome);
       else this.#write(states, rows, outcome.by, done);
     });
@@ -251,17 +249,18 @@ export class QuorumPath implements RoundPath {
     states: readonly KeyState[],
     rows: readonly Row[] | undefined,
     by: NodeId | undefined,
-    done: (outcomes: Outcomes) => void,
+    done: WrittenDone,
   ): void {
     const context = this.#context;
     const plan = context.plans.of(this.#slot);
-    const outcomes: Map<KeyState, Outcome> = new Map();
+    let left = states.length;
     const heard = (state: KeyState, outcome: Outcome): void => {
-      outcomes.set(state, outcome);
-      if (outcomes.size === states.length) done(outcomes);
+      state.outcome = outcome;
+      if (--left === 0) done();
     };
     context.links.together(() => {
-      for (const [at, state] of states.entries()) {
+      for (let at = 0; at < states.length; at++) {
+        const state = states[at]!;
         const { rowKey, policy } = state;
         const { body = BODY_TOMBSTONE, collection } = state.written!;
         const seen = collection === undefined ? state.seen : contextOf(state.versions);
@@ -304,21 +303,26 @@ export class QuorumPath implements RoundPath {
       return;
     }
     context.collections.wrote(rowKey, collection, rows.get(rowKey)!);
-    const seen = contextOf(versions);
+    const { body, plan, policy, deadline, seen } = request;
     const ended: Outcome[] = [];
     for (const [own, row] of rows) {
       const over = own === rowKey ? base : undefined;
-      new WriteFlight(context, { ...request, rowKey: own, row, seen, over }, (error, progress) => {
-        if (error !== undefined) context.collections.forget(rowKey);
-        ended.push({ error, progress });
-        if (ended.length === rows.size) heard(state, outcomeOfAll(ended));
-      }).start(true);
+      new WriteFlight(
+        context,
+        { rowKey: own, body, plan, policy, deadline, seen, row, over },
+        (error, progress) => {
+          if (error !== undefined) context.collections.forget(rowKey);
+          ended.push({ error, progress });
+          if (ended.length === rows.size) heard(state, outcomeOfAll(ended));
+        },
+      ).start(true);
     }
   }
 }
 
 /** What became of a write of several rows. */
 function outcomeOfAll(ended: readonly Outcome[]): Outcome {
+  if (ended.length === 1) return ended[0]!;
   const failures = ended.flatMap(({ error }) => error ?? []);
   const error = failures.find(({ outcome }) => outcome === 'unknown') ?? failures[0];
   const isPartial = error !== undefined && failures.length < ended.length;
@@ -399,7 +403,7 @@ export class LedPath implements RoundPath {
       this.ask(state, done);
       return;
     }
-    Object.assign(state, this.#seen(state.rowKey, own));
+    this.#show(state, own);
     if (!this.#isNewest(state.rowKey, own)) this.#unchecked.push(state);
     done(undefined);
   }
@@ -407,14 +411,18 @@ export class LedPath implements RoundPath {
   ask(state: KeyState, done: (error: CodedError | undefined) => void): void {
     const own = this.#own(state.rowKey);
     if (own !== undefined && this.#isNewest(state.rowKey, own)) {
-      Object.assign(state, this.#seen(state.rowKey, own));
+      this.#show(state, own);
       done(undefined);
       return;
     }
     this.#askQuorum(state, (error, held) => {
-      Object.assign(state, this.#seen(state.rowKey, held));
+      this.#show(state, held);
       done(error);
     });
+  }
+
+  #show(state: KeyState, held: Held): void {
+    ({ row: state.row, stamp: state.stamp } = this.#seen(state.rowKey, held));
   }
 
   /** What is to be seen of a key that replicas hold so. */
@@ -507,18 +515,18 @@ export class LedPath implements RoundPath {
     });
   }
 
-  write(states: readonly KeyState[], done: (outcomes: Outcomes) => void): void {
+  write(states: readonly KeyState[], done: WrittenDone): void {
     this.#check((isNewest) => {
       if (isNewest) this.#write(states, done);
-      else done(undefined);
+      else done('again');
     });
   }
 
-  #write(states: readonly KeyState[], done: (outcomes: Outcomes) => void): void {
+  #write(states: readonly KeyState[], done: WrittenDone): void {
     const context = this.#context;
     const rows: Map<RowKey, Row> = new Map();
     const all = (error: CodedError | undefined, progress?: WriteProgress): void =>
-      done(new Map(states.map((state) => [state, { error, progress }])));
+      endAll(states, { error, progress }, done);
     try {
       for (const state of states) {
         const { rowKey, stamp, written } = state;
@@ -544,14 +552,14 @@ export class LedPath implements RoundPath {
       if (!(error instanceof CodedError)) throw error;
       for (const { rowKey } of states) context.collections.forget(rowKey);
       // A part that cannot be read here is read by a quorum when the round begins anew.
-      if (states.some(({ written }) => written?.collection?.isLost)) done(undefined);
+      if (states.some(({ written }) => written?.collection?.isLost)) done('again');
       else all(new CodedError(error.code, 'fail', error.message));
       return;
     }
     const lead = this.#lead!;
     this.#propose(lead, rows, (error, progress) => {
       if (error !== undefined) for (const { rowKey } of states) context.collections.forget(rowKey);
-      if (error === 'again') done(undefined);
+      if (error === 'again') done('again');
       else all(error, progress);
     });
   }

@@ -13,6 +13,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import { youngCopy } from '../../base/young-map.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { type RowKey, rowKeyOf } from '../../rows/key.ts';
@@ -21,15 +22,15 @@ import type { NodeContext } from '../shared/context.ts';
 import { deadlineError } from '../shared/context.ts';
 import { ServedByOther } from '../shared/served-by-other.ts';
 import type { StrictSlots } from '../strict/strict-slots.ts';
-import { LedPath, type Outcome, type Outcomes, openParts, QuorumPath, type RoundPath } from './round-path.ts';
-import { KeyState, ProgramView } from './view.ts';
+import { LedPath, openParts, QuorumPath, type RoundPath } from './round-path.ts';
+import { KeyState, type Outcome, ProgramView } from './view.ts';
 
 /** A program that waits for its round. */
 export interface QueuedProgram {
   /** The keys that it surely touches. */
   readonly keys: readonly ByteString[];
   /** The policy by which it reads and writes a key. */
-  policyOf(key: ByteString): Policy;
+  readonly policyOf: (key: ByteString) => Policy;
   /** What it throws as a `CodedError` is its answer, and nothing of it is written. */
   run(view: ProgramView): UpdateReply;
   readonly deadline: number;
@@ -62,7 +63,7 @@ export class Rounds {
   readonly #strict: StrictSlots;
   readonly #wake: () => void;
   /** By slot; those that are led above `SLOT_COUNT`. */
-  readonly #queues: Map<number, SlotQueue> = new Map();
+  #queues: Map<number, SlotQueue> = new Map();
   /** Those whose next round begins at the end of this turn. */
   #ready: SlotQueue[] = [];
   /** Programs that are not answered yet, those of rounds under way included. */
@@ -90,7 +91,8 @@ export class Rounds {
     }
     this.waiting++;
     // Who only looks goes first: what the others of the round write is not there yet.
-    if (program.isLook) queue.waiting.unshift(program);
+    if (queue.waiting.length === 0) queue.waiting = [program];
+    else if (program.isLook) queue.waiting.unshift(program);
     else queue.waiting.push(program);
     if (!queue.isBusy) this.#prepare(queue);
   }
@@ -112,6 +114,7 @@ export class Rounds {
 
   /** Who takes part in a round that takes its time, or waits behind it, is answered when its own time is up. */
   tick(now: number): void {
+    this.#queues = youngCopy(this.#queues);
     for (const queue of this.#queues.values()) {
       queue.round?.expire(now);
       if (!queue.waiting.some(({ deadline }) => deadline <= now)) continue;
@@ -157,6 +160,10 @@ export class Rounds {
   #take(queue: SlotQueue): QueuedProgram[] {
     const { waiting } = queue;
     const now = this.#context.now();
+    if (waiting.length === 1 && waiting[0]!.deadline > now) {
+      queue.waiting = [];
+      return waiting;
+    }
     const policies: Map<ByteString, Policy> = new Map();
     const taken: QueuedProgram[] = [];
     const isFitting = (program: QueuedProgram): boolean =>
@@ -197,9 +204,7 @@ type UpdateAnswer = (
 interface Ran {
   readonly program: QueuedProgram;
   readonly reply: UpdateReply;
-  /** Of what it saw or wrote, the keys that the round writes. */
-  readonly touched: readonly KeyState[];
-  readonly hasWritten: boolean;
+  readonly view: ProgramView;
 }
 
 class Round {
@@ -210,8 +215,8 @@ class Round {
   readonly #answer: UpdateAnswer;
   readonly #ended: (unserved: readonly QueuedProgram[]) => void;
   #states: Map<RowKey, KeyState> = new Map();
-  /** Keys asked for of which nothing was heard yet. */
-  readonly #pending: Set<KeyState> = new Set();
+  /** How many keys are `isPending`. */
+  #pending = 0;
   /** Answers that come now are not the last ones: more is being asked, or programs run. */
   #isHeld = false;
   /** Others may hold what the programs wrote. */
@@ -259,8 +264,13 @@ class Round {
     }
   }
 
-  #answerOne(...answer: Parameters<UpdateAnswer>): void {
-    if (!this.#expired?.has(answer[0])) this.#answer(...answer);
+  #answerOne(
+    program: QueuedProgram,
+    error: CodedError | undefined,
+    reply: UpdateReply,
+    progress?: WriteProgress,
+  ): void {
+    if (!this.#expired?.has(program)) this.#answer(program, error, reply, progress);
   }
 
   #left(programs: readonly QueuedProgram[]): readonly QueuedProgram[] {
@@ -279,75 +289,74 @@ class Round {
     else this.start();
   }
 
+  /** Asks for all keys that the programs name, in one round trip; not for those that all of them only write. */
   #askAll(): void {
-    const entered: KeyState[] = [];
-    const read = new Set<ByteString>();
-    for (const { keys, isBlind } of this.#programs) if (!isBlind) for (const key of keys) read.add(key);
-    for (const program of this.#programs) {
-      for (const key of program.keys) this.#enter(key, program.policyOf(key), entered);
+    for (const { keys, isBlind = false, policyOf } of this.#programs) {
+      for (const key of keys) {
+        const state = this.#stateOf(key, policyOf(key));
+        state.isBlind &&= isBlind;
+      }
     }
-    const asked = entered.filter((state) => {
-      state.isBlind = !read.has(state.key) && this.#path.takesBlind(state);
-      return !state.isBlind;
-    });
-    if (asked.length === 0) this.#run();
-    else this.#ask(asked);
-  }
-
-  #enter(key: ByteString, policy: Policy, asked: KeyState[]): void {
-    const rowKey = rowKeyOf(key);
-    const known = this.#states.get(rowKey);
-    if (known !== undefined) {
-      // It was only to be written, and now somebody looks.
-      if (known.isBlind) asked.push(known);
-      known.isBlind = false;
-      return;
-    }
-    const state = new KeyState(key, rowKey, policy);
-    this.#states.set(rowKey, state);
-    asked.push(state);
-  }
-
-  /** Asks a quorum for each of them, all in one round trip. */
-  #ask(asked: readonly KeyState[]): void {
     this.#isHeld = true;
-    for (const state of asked) this.#read(state);
+    for (const state of this.#states.values()) {
+      state.isBlind &&= this.#path.takesBlind(state);
+      if (!state.isBlind) this.#read(state);
+    }
     this.#isHeld = false;
     this.#goOn();
   }
 
+  /** A key that is new to the round is blind until it is asked for. */
+  #stateOf(key: ByteString, policy: Policy): KeyState {
+    const rowKey = rowKeyOf(key);
+    let state = this.#states.get(rowKey);
+    if (state === undefined) {
+      state = new KeyState(key, rowKey, policy);
+      state.isBlind = true;
+      this.#states.set(rowKey, state);
+    }
+    return state;
+  }
+
   #read(state: KeyState): void {
-    this.#pending.add(state);
+    this.#await(state);
     state.isAwaited = true;
     this.#path.read(state, (error) => this.#heard(state, error));
+  }
+
+  #await(state: KeyState): void {
+    if (!state.isPending) this.#pending++;
+    state.isPending = true;
   }
 
   #heard(state: KeyState, error: CodedError | undefined): void {
     state.isAwaited = false;
     if (error instanceof ServedByOther) state.error = error;
     else if (error !== undefined) state.error = new CodedError(error.code, 'fail', error.message);
-    this.#pending.delete(state);
+    if (state.isPending) this.#pending--;
+    state.isPending = false;
     if (!this.#isHeld) this.#goOn();
   }
 
   /** For a program that needs all that a large collection holds: it runs again when that is known. */
   #open(state: KeyState): void {
-    if (this.#pending.has(state)) return;
-    this.#pending.add(state);
+    if (state.isPending) return;
+    this.#await(state);
     openParts(this.#context, this.#path, state, (error) => this.#heard(state, error));
   }
 
   #goOn(): void {
-    if (this.#pending.size === 0) this.#run();
+    if (this.#pending === 0) this.#run();
   }
 
   /** For a program that runs: where the answer comes at once it goes on, and need not run again. */
   #look(key: ByteString, policy: Policy): KeyState | undefined {
-    const entered: KeyState[] = [];
-    this.#enter(key, policy, entered);
-    for (const state of entered) this.#read(state);
-    const state = this.#states.get(rowKeyOf(key))!;
-    return this.#pending.has(state) ? undefined : state;
+    const state = this.#stateOf(key, policy);
+    if (state.isBlind) {
+      state.isBlind = false;
+      this.#read(state);
+    }
+    return state.isPending ? undefined : state;
   }
 
   #run(): void {
@@ -357,17 +366,17 @@ class Round {
     const keys = { slot: this.#slot, wall: context.wall(), states: this.#states, look, open };
     for (const state of this.#states.values()) state.reset();
     this.#programs = this.#left(this.#programs);
-    const ran: { program: QueuedProgram; reply: UpdateReply; view: ProgramView }[] = [];
+    const ran: Ran[] = [];
     const failed: Failed[] = [];
     let bytesWritten = 0;
     let at = 0;
     let isWhole = true;
     this.#isHeld = true;
-    const lateAt = context.now() + roundMsMax;
+    const lateAt = this.#programs.length > 1 ? context.now() + roundMsMax : 0;
     for (; at < this.#programs.length && bytesWritten <= roundBytesMax; at++) {
       if (at > 0 && context.now() >= lateAt) break;
       const program = this.#programs[at]!;
-      const view = new ProgramView(context, keys, (key) => program.policyOf(key));
+      const view = new ProgramView(context, keys, program.policyOf);
       try {
         const reply = program.run(view);
         view.commit();
@@ -381,42 +390,40 @@ class Round {
       }
     }
     this.#isHeld = false;
-    if (!isWhole || this.#pending.size > 0) {
+    if (!isWhole || this.#pending > 0) {
       this.#goOn();
       return;
     }
     this.#unserved = this.#programs.slice(at);
-    const all = ran.map(({ program, reply, view }) => {
-      const touched = [...view.touched].filter(({ written }) => written !== undefined);
-      return { program, reply, touched, hasWritten: view.hasWritten };
-    });
-    this.#write(all, failed);
+    this.#write(ran, failed);
   }
 
   /** Writes what the programs made of the keys, if anything, and answers them. */
   #write(ran: readonly Ran[], failed: readonly Failed[]): void {
-    const written = [...this.#states.values()].filter((state) => state.written !== undefined);
+    const written: KeyState[] = [];
+    for (const state of this.#states.values()) if (state.written !== undefined) written.push(state);
     if (written.length === 0) {
       const finishes = this.#programs.some(({ keys }) => keys.length === 0);
       this.#path.confirm(finishes, (failure) => {
         if (failure === 'again') this.#again();
-        else if (failure === undefined) this.#tell(ran, failed, new Map());
-        else
-          this.#tell([], [...failed, ...ran.map(({ program }) => ({ program, error: failure }))], new Map());
+        else if (failure === undefined) this.#tell(ran, failed);
+        else this.#tell([], [...failed, ...ran.map(({ program }) => ({ program, error: failure }))]);
       });
       return;
     }
     this.#isWriting = true;
-    this.#path.write(written, (outcomes: Outcomes) => {
-      if (outcomes === undefined) this.#again();
-      else this.#tell(ran, failed, outcomes);
+    this.#path.write(written, (again) => {
+      if (again !== undefined) this.#again();
+      else this.#tell(ran, failed);
     });
   }
 
-  #tell(ran: readonly Ran[], failed: readonly Failed[], outcomes: ReadonlyMap<KeyState, Outcome>): void {
+  #tell(ran: readonly Ran[], failed: readonly Failed[]): void {
     for (const { program, error } of failed) this.#answerOne(program, error, null);
-    for (const { program, reply, touched, hasWritten } of ran) {
-      const own = touched.map((state) => outcomes.get(state)!);
+    for (const { program, reply, view } of ran) {
+      const { touched, hasWritten } = view;
+      const own: Outcome[] = [];
+      for (const { outcome } of touched) if (outcome !== undefined) own.push(outcome);
       const error = errorOf(own, hasWritten);
       // A reply that saw an earlier write of this round stands or falls with it.
       if (error !== undefined) this.#answerOne(program, error, null);

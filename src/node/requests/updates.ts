@@ -9,8 +9,9 @@ import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { isSamePolicy } from '../../coordinator/policy.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
+import { slotOf } from '../../ring/slots.ts';
 import type { RowKey } from '../../rows/key.ts';
-import { rowKeyOf, rowKeySlot, rowKeyUserKey } from '../../rows/key.ts';
+import { rowKeyUserKey } from '../../rows/key.ts';
 import { FORWARD_UPDATE } from '../../wire/messages.ts';
 import type { Program, RequestOptions, UpdateDone, UpdateFunction, UpdateReply } from '../api/api.ts';
 import type { NodeContext } from '../shared/context.ts';
@@ -84,7 +85,7 @@ export class Updates {
       return;
     }
     context.tally.updates++;
-    const slot = rowKeySlot(rowKeyOf(key));
+    const slot = slotOf(key);
     const plan = context.plans.of(slot);
     const policy = this.#admission.policyOf(key, options, forwarded);
     if (!forwarded) context.unsafeUpdates.note(key, policy, context.n, operation, args);
@@ -96,6 +97,7 @@ export class Updates {
       kind: FORWARD_UPDATE,
       key,
       policy,
+      targets: plan.replicas,
       repeatable: false,
       body: (writer: Parameters<typeof writeUpdateCall>[0]) => writeUpdateCall(writer, operation, args),
     };
@@ -116,8 +118,8 @@ export class Updates {
     } else {
       // Without any replica the first stand-in is where updates of the slot meet.
       const live = plan.replicas.filter((id) => plan.remotesLive.includes(id));
-      const targets = alone ? plan.standIns.slice(0, 1) : live;
-      new ForwardFlight(context, { ...request, targets }, deadline, (error, _row, reply, progress) => {
+      request.targets = alone ? plan.standIns.slice(0, 1) : live;
+      new ForwardFlight(context, request, deadline, (error, _row, reply, progress) => {
         const now = this.#admission.standInAfter(error, slot, policy, needed);
         if (now === undefined) done(error, reply, progress);
         else updateHere();
@@ -127,7 +129,7 @@ export class Updates {
 
   /** See `NodeApi.takesPrograms`. */
   takesPrograms(key: ByteString): boolean {
-    return knowsPrograms(this.#context, this.#context.plans.of(rowKeySlot(rowKeyOf(key))).primary);
+    return knowsPrograms(this.#context, this.#context.plans.of(slotOf(key)).primary);
   }
 
   /**

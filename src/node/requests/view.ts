@@ -17,7 +17,7 @@ import { type RowKey, rowKeyOf, rowKeySlot } from '../../rows/key.ts';
 import { mergeRows } from '../../rows/merge.ts';
 import { isCollectionKind } from '../../rows/names.ts';
 import {
-  compareRowStamp,
+  compareRowStamps,
   KIND_TOMBSTONE,
   liveBody,
   type Row,
@@ -26,7 +26,7 @@ import {
   type Stamp,
 } from '../../rows/row.ts';
 import { type RowVersions, versionsOfBody, versionsOfRow } from '../../rows/siblings.ts';
-import { type KeysView, KeyUnknown, type Versions } from '../api/api.ts';
+import { type KeysView, KeyUnknown, type Versions, type WriteProgress } from '../api/api.ts';
 import { newestOf, type Pending } from '../shared/collections.ts';
 import { isTooFarAhead, type NodeContext } from '../shared/context.ts';
 import { pairError } from './pair-limit.ts';
@@ -53,6 +53,7 @@ interface Opened {
 }
 
 const noBytes = new Uint8Array(0);
+const noneOpened: ReadonlyMap<KeyState, Opened> = new Map();
 
 function isChanged({ collection, changes }: Opened): boolean {
   return collection.changes > changes;
@@ -61,6 +62,12 @@ function isChanged({ collection, changes }: Opened): boolean {
 /** A collection as the one value that who reads plain values sees. */
 function bodyOf({ kind, expireAt }: Collection): RowBody | undefined {
   return kind === 0 ? undefined : { kind, value: noBytes, expireAt };
+}
+
+/** What became of the write of a key. */
+export interface Outcome {
+  readonly error: CodedError | undefined;
+  readonly progress: WriteProgress | undefined;
 }
 
 /** A key in a round. */
@@ -77,8 +84,12 @@ export class KeyState {
   isBlind = false;
   /** A quorum was asked, and nothing was heard yet: nobody may look at it. */
   isAwaited = false;
+  /** The round waits for it: for a quorum, or for the parts of its collection. */
+  isPending = false;
   /** What the programs so far made of it. */
   written: Written | undefined = undefined;
+  /** Set when that was written, or could not be. */
+  outcome: Outcome | undefined = undefined;
   /** Rows of its slot that are written and not among those of this replica yet. */
   pending: Pending | undefined = undefined;
   #versions: RowVersions | undefined = undefined;
@@ -120,7 +131,7 @@ export class KeyState {
       // A damaged row, which a quorum has answered.
       if (!(error instanceof CodedError)) throw error;
     }
-    if (own === undefined || this.row === undefined || compareRowStamp(own, this.row) === 0) return;
+    if (own === undefined || this.row === undefined || compareRowStamps(own, this.row) === 0) return;
     this.row = mergeRows(this.rowKey, this.row, own);
     this.stamp = rowStamp(this.row);
     this.#versions = undefined;
@@ -155,12 +166,15 @@ export class ProgramView implements KeysView {
   readonly #context: NodeContext;
   readonly #keys: RoundKeys;
   readonly #policyOf: (key: ByteString) => Policy;
-  readonly #written: Map<KeyState, Written> = new Map();
-  readonly #opened: Map<KeyState, Opened> = new Map();
+  /** Each made when it is needed: most programs need one of the two. */
+  #written: Map<KeyState, Written> | undefined = undefined;
+  #opened: Map<KeyState, Opened> | undefined = undefined;
   /** Keys it looked at or wrote. */
   readonly touched: Set<KeyState> = new Set();
   /** Bytes of the keys and values it wrote, those it wrote over included. */
   bytesWritten = 0;
+  /** Known after `commit`. */
+  hasWritten = false;
 
   constructor(context: NodeContext, keys: RoundKeys, policyOf: (key: ByteString) => Policy) {
     this.#context = context;
@@ -174,10 +188,6 @@ export class ProgramView implements KeysView {
 
   get pairBytesMax(): number {
     return this.#context.limits.pairBytesMax;
-  }
-
-  get hasWritten(): boolean {
-    return this.#written.size > 0 || [...this.#opened.values()].some(isChanged);
   }
 
   #state(key: ByteString, isWrite = false): KeyState {
@@ -198,11 +208,11 @@ export class ProgramView implements KeysView {
   }
 
   #writtenOf(state: KeyState): Written | undefined {
-    const opened = this.#opened.get(state);
+    const opened = this.#opened?.get(state);
     if (opened !== undefined && isChanged(opened)) {
       return { collection: opened.collection, context: opened.collection.state };
     }
-    return this.#written.get(state) ?? state.written;
+    return this.#written?.get(state) ?? state.written;
   }
 
   /** See `KeysView.collection`. */
@@ -216,7 +226,7 @@ export class ProgramView implements KeysView {
   /** Of a large one perhaps only what it is as a whole. */
   #collection(key: ByteString): Collection {
     const state = this.#state(key);
-    const opened = this.#opened.get(state);
+    const opened = this.#opened?.get(state);
     if (opened !== undefined) return opened.collection;
     const written = this.#writtenOf(state);
     const { identity, collections, limits, replica } = this.#context;
@@ -234,6 +244,7 @@ export class ProgramView implements KeysView {
     collection.mark = () => ({ ...identity.hlc.next(this.wall), actor: identity.actor });
     const { ttlMs = 0 } = this.#policyOf(key);
     collection.expireAtNew = ttlMs === 0 ? 0 : this.wall + ttlMs;
+    this.#opened ??= new Map();
     this.#opened.set(state, { collection, changes: collection.changes });
     return collection;
   }
@@ -287,6 +298,7 @@ export class ProgramView implements KeysView {
     const isFresh = isNew || this.get(key) === undefined;
     const body = isFresh ? withDefaultExpiry(given, this.#policyOf(key), this.wall) : given;
     this.#close(state);
+    this.#written ??= new Map();
     this.#written.set(state, { body, context: new Uint8Array(0) });
   }
 
@@ -303,11 +315,11 @@ export class ProgramView implements KeysView {
 
   /** What was done to the collection is written over. */
   #close(state: KeyState): void {
-    const opened = this.#opened.get(state);
+    const opened = this.#opened?.get(state);
     if (opened === undefined) return;
     opened.collection.rollBack(opened.changes);
     opened.collection.onLost = undefined;
-    this.#opened.delete(state);
+    this.#opened?.delete(state);
   }
 
   /**
@@ -315,16 +327,19 @@ export class ProgramView implements KeysView {
    * @throws CodedError `unsupported`
    */
   commit(): void {
-    for (const opened of this.#opened.values()) {
+    for (const opened of (this.#opened ?? noneOpened).values()) {
       if (isChanged(opened) && opened.collection.isCollection && !areUpgraded(this.#context))
         throw collectionsUnknown();
     }
-    for (const [state, written] of this.#written) state.written = written;
+    this.hasWritten = this.#written !== undefined;
+    if (this.#written !== undefined) for (const [state, written] of this.#written) state.written = written;
+    if (this.#opened === undefined) return;
     for (const [state, opened] of this.#opened) {
       const { collection } = opened;
       // From now on there is nobody to come again.
       collection.onLost = undefined;
       if (!isChanged(opened)) continue;
+      this.hasWritten = true;
       this.bytesWritten += collection.bytesToWrite;
       state.written = { collection, context: collection.state };
     }
@@ -332,6 +347,6 @@ export class ProgramView implements KeysView {
 
   /** The program failed: nothing of it is left. */
   abandon(): void {
-    for (const state of [...this.#opened.keys()]) this.#close(state);
+    for (const state of [...(this.#opened ?? noneOpened).keys()]) this.#close(state);
   }
 }

@@ -7,6 +7,7 @@
 
 import type { ByteReader } from '../../base/bytes.ts';
 import type { ErrorCode } from '../../base/errors.ts';
+import { youngCopy } from '../../base/young-map.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Stamp } from '../../rows/row.ts';
 import type { ScanRow } from '../../wire/messages.ts';
@@ -56,7 +57,7 @@ export abstract class Flight {
 }
 
 export class Flights {
-  readonly #flights: Map<number, Flight> = new Map();
+  #flights: Map<number, Flight> = new Map();
   #id: number;
   #answered = 0;
   /** Set when the node stops: nothing is begun any more. */
@@ -113,6 +114,7 @@ export class Flights {
   }
 
   tick(now: number): void {
+    this.#flights = youngCopy(this.#flights);
     for (const flight of this.#flights.values()) {
       if (now >= flight.deadline) flight.expire();
       else flight.tick(now);
