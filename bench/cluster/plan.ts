@@ -132,7 +132,7 @@ export const rows: readonly Row[] = [
   ...collections.map(
     ({ name }): Row => ({
       ...{ row: 11, scene: 'collections', workload: name },
-      ...{ against: 'redis', goal: 0.5 },
+      ...{ against: 'redis', goal: name === 'HGETALL' ? 0.7 : 0.5 },
     }),
   ),
 ];

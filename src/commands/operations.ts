@@ -4,7 +4,7 @@
  */
 
 import { assert, unreachable } from '../base/assert.ts';
-import { equalBytes } from '../base/bytes.ts';
+import { type ByteString, equalBytes } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type {
   KeysApi,
@@ -216,11 +216,8 @@ function transactionProgram(scripts: ScriptsContext, script: Program): Program {
       const command = commandOf(own);
       return { command, own, keys: storedKeysOf(command, own, database) };
     });
-    const isOne = steps.length === 1 && watched.length === 0;
     return {
-      keys: isOne
-        ? steps[0]!.keys
-        : [...new Set([...watched.map(({ key }) => key), ...steps.flatMap(({ keys }) => keys)])],
+      keys: keysOfAll(watched, steps),
       run(view): UpdateReply {
         if (!watched.every((key) => isUnchanged(view, key))) return null;
         const data = new ViewData(view, UPDATES, programs, eventClasses, outbox);
@@ -236,6 +233,18 @@ function transactionProgram(scripts: ScriptsContext, script: Program): Program {
     };
   };
   return programOf(prepare);
+}
+
+/** Those that are watched and those of the commands, each once. */
+function keysOfAll(
+  watched: readonly WatchedKey[],
+  steps: readonly Pick<Call, 'keys'>[],
+): readonly ByteString[] {
+  if (steps.length === 1 && watched.length === 0) return steps[0]!.keys;
+  const all: Set<ByteString> = new Set();
+  for (const { key } of watched) all.add(key);
+  for (const { keys } of steps) for (const key of keys) all.add(key);
+  return [...all];
 }
 
 function programOf(prepare: (args: readonly Uint8Array[]) => PreparedProgram): Program {

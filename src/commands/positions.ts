@@ -24,7 +24,9 @@ const madeAt = 13;
 const stepLength = 21;
 
 function mirrored(step: ByteString): ByteString {
-  return byteString(bytesOf(step).map((byte) => 0xff - byte));
+  const bytes = bytesOf(step);
+  for (let i = 0; i < bytes.length; i++) bytes[i] = 0xff - bytes[i]!;
+  return byteString(bytes);
 }
 
 function sideOf(step: ByteString): Side | undefined {
@@ -40,7 +42,7 @@ function stepOn(last: ByteString, { time, logical, actor }: WriterMark): ByteStr
   writer.u48(actor);
   writer.u48(time);
   writer.u16(logical);
-  const step = byteString(writer.view());
+  const step = byteString(writer.bytes);
   const isOwnRun = last.slice(actorAt, madeAt) === step.slice(actorAt, madeAt);
   return isOwnRun && last.slice(madeAt) < step.slice(madeAt)
     ? last.slice(0, madeAt) + step.slice(madeAt)

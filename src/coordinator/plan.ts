@@ -98,6 +98,8 @@ export class PlanBook {
   readonly #liveness: Liveness;
   #topology: Topology;
   #plans: (Plan | undefined)[] = [];
+  /** Partitions with equal plans share one: the few of a small cluster stay in the processor's cache. */
+  readonly #distinct: Map<string, Plan> = new Map();
   /** How often all plans were made anew. */
   changes = 0;
 
@@ -113,13 +115,17 @@ export class PlanBook {
     const known = this.#plans[partition];
     if (known !== undefined) return known;
     const made = this.#make(partition, slot);
-    this.#plans[partition] = made;
-    return made;
+    const content = JSON.stringify(made);
+    const plan = this.#distinct.get(content) ?? made;
+    this.#distinct.set(content, plan);
+    this.#plans[partition] = plan;
+    return plan;
   }
 
   /** Forgets all plans: liveness changed. */
   invalidate(): void {
     this.#plans = [];
+    this.#distinct.clear();
     this.changes++;
   }
 
@@ -132,7 +138,8 @@ export class PlanBook {
   #make(partition: number, slot: number): Plan {
     const topology = this.#topology;
     const { phase, read, other } = topology;
-    const replicas = read.preferenceListOfPartition(partition);
+    // A copy: that of the table is frozen, and V8 is slow with such arrays.
+    const replicas = [...read.preferenceListOfPartition(partition)];
     const isMoving = other !== undefined && topology.isMoving(partition);
     const second = isMoving ? other!.preferenceListOfPartition(partition) : noNodes;
     const others = isMoving ? second.filter((id) => !replicas.includes(id)) : noNodes;

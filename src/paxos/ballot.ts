@@ -7,7 +7,7 @@
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
-import { byteString, utf8Bytes, utf8Text } from '../base/bytes.ts';
+import { byteString, bytesOf, utf8Bytes, utf8Text } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 
 export interface Ballot {
@@ -48,6 +48,18 @@ function nameBytes(node: string): ByteString {
   return name;
 }
 
+/** The other way round. */
+const nodes: Map<ByteString, string> = new Map();
+
+function nodeNamed(name: ByteString): string {
+  let node = nodes.get(name);
+  if (node === undefined) {
+    node = utf8Text(bytesOf(name));
+    if (nodes.size < namesMax) nodes.set(name, node);
+  }
+  return node;
+}
+
 export function writeBallot(writer: ByteWriter, ballot: Ballot): void {
   writer.u32(ballot.round);
   writer.u32(ballot.draw);
@@ -60,5 +72,6 @@ export function readBallot(reader: ByteReader): Ballot {
   const draw = reader.u32();
   const length = reader.u16();
   if (round === 0 || length > nodeBytesMax) throw new CodedError('protocol', 'none', 'not a ballot');
-  return { round, node: utf8Text(reader.raw(length)), draw };
+  reader.skip(length);
+  return { round, node: nodeNamed(byteString(reader.bytes, reader.offset - length, reader.offset)), draw };
 }

@@ -38,6 +38,12 @@ const kinds: ReadonlyMap<string, number> = new Map([
   [DELETED_NAME, kindAside],
 ]);
 
+/** The same by the code of the letter: it is asked of each value that is read. */
+const kindsByCode = Uint8Array.from(
+  { length: 256 },
+  (_, code) => kinds.get(String.fromCharCode(code)) ?? KIND_STRING,
+);
+
 /** Whether a name is that of no value, but of something that is said of the whole. */
 export function isAside(name: ByteString | undefined): boolean {
   return name === EXPIRY_NAME || name === DELETED_NAME;
@@ -64,7 +70,7 @@ export function isSeriesName(name: ByteString): boolean {
 
 /** What kind of collection a value belongs to; `KIND_STRING` without a name. */
 export function kindOfName(name: ByteString | undefined): number {
-  return name === undefined || name === '' ? KIND_STRING : (kinds.get(name[0]!) ?? KIND_STRING);
+  return name === undefined || name === '' ? KIND_STRING : kindsByCode[name.charCodeAt(0)]!;
 }
 
 /** The time of a collection, wall milliseconds. */

@@ -26,7 +26,7 @@ import {
 } from '../../rows/row.ts';
 import { isSiblingsRow } from '../../rows/siblings.ts';
 import type { WriteProgress } from '../api/api.ts';
-import type { PartReader } from '../shared/collections.ts';
+import type { PartReader, Pending } from '../shared/collections.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, observeStamp, quorumError } from '../shared/context.ts';
 import { leadingActorOf } from '../shared/identity.ts';
@@ -353,6 +353,7 @@ export class LedPath implements RoundPath {
   #r = 0;
   #w = 0;
   #lead: Lead | undefined = undefined;
+  readonly #pending: Pending = () => this.#lead!.pending;
   /** Keys of which only the own copy was looked at: whether it is the newest is asked when the programs have run. */
   #unchecked: KeyState[] = [];
   #asksFirst = false;
@@ -397,7 +398,7 @@ export class LedPath implements RoundPath {
     const { policy } = state;
     this.#r = Math.max(this.#r, policy.r);
     this.#w = Math.max(this.#w, policy.w);
-    state.pending = () => this.#lead!.pending;
+    state.pending = this.#pending;
     const own = this.#asksFirst ? undefined : this.#own(state.rowKey);
     if (own === undefined) {
       this.ask(state, done);

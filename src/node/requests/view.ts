@@ -11,7 +11,7 @@ import { CodedError } from '../../base/errors.ts';
 import { type CausalContext, contextOf } from '../../causality/version-set.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import type { Replica } from '../../replica/replica.ts';
-import { Collection } from '../../rows/collection.ts';
+import { Collection, type WriterMark } from '../../rows/collection.ts';
 import { encodeContext } from '../../rows/context.ts';
 import { type RowKey, rowKeyOf, rowKeySlot } from '../../rows/key.ts';
 import { mergeRows } from '../../rows/merge.ts';
@@ -237,11 +237,14 @@ export class ProgramView implements KeysView {
         : (written.collection ??
           new Collection(versionsOfBody(written.body!), this.wall, flushedUpTo, limits.parts));
     collection.mayPart = collections.mayPart(state.rowKey);
-    collection.onLost = () => {
+    // Not assigned as they are made: V8 would put them in the old generation, and they would keep the whole round alive.
+    const onLost = (): never => {
       this.#keys.open(state);
       throw new KeyUnknown();
     };
-    collection.mark = () => ({ ...identity.hlc.next(this.wall), actor: identity.actor });
+    const mark = (): WriterMark => ({ ...identity.hlc.next(this.wall), actor: identity.actor });
+    collection.onLost = onLost;
+    collection.mark = mark;
     const { ttlMs = 0 } = this.#policyOf(key);
     collection.expireAtNew = ttlMs === 0 ? 0 : this.wall + ttlMs;
     this.#opened ??= new Map();
