@@ -177,6 +177,14 @@ export class EngineStorage implements Storage {
   }
 
   get(key: ByteString): Uint8Array | undefined {
+    return this.#get(key, false);
+  }
+
+  head(key: ByteString): Uint8Array | undefined {
+    return this.#get(key, true);
+  }
+
+  #get(key: ByteString, isHeadEnough: boolean): Uint8Array | undefined {
     if (this.#failure !== undefined) throw this.#failure;
     this.#gets++;
     const kept = this.#rows.get(key);
@@ -188,9 +196,10 @@ export class EngineStorage implements Storage {
     const reads = this.#tree.fileReads;
     const hash = this.#tree.hashOf(key);
     const row = this.#undamaged(() => this.#tree.find(key, hash));
-    const value = row === undefined || row.isDeleted ? undefined : this.#tree.valueOf(row, true);
+    let value: Uint8Array | undefined;
+    if (row?.isDeleted === false) value = isHeadEnough ? row.valueBeside : this.#tree.valueOf(row, true);
     if (this.#tree.fileReads > reads) this.#getsFromFiles++;
-    if (value === undefined) return undefined;
+    if (value === undefined || isHeadEnough) return value;
     // The memory that it was read to is used again. What is kept must not hold back a slab.
     if (!this.#rows.isAskedAgain(hash)) return this.#slab.copy(value);
     const own = value.slice();

@@ -112,6 +112,11 @@ export interface Storage {
    * @throws CodedError `corrupt` or `storage-failed` when the engine cannot tell whether the answer is right.
    */
   get(key: ByteString, isBrief?: boolean): Uint8Array | undefined;
+  /**
+   * As `get`, where the first `VALUE_HEAD_BYTES` of the value are enough, and are looked at before the engine is called again. Only of
+   * engines for which that is less work.
+   */
+  head?(key: ByteString): Uint8Array | undefined;
   /** Applies all of `batch` or nothing. Batches are applied in the order they are handed in. */
   write(batch: readonly StorageWrite[], durability: Durability, done: (error?: CodedError) => void): void;
   /**

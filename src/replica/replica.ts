@@ -379,6 +379,17 @@ export class Replica {
     return row === undefined || this.isFlushed(rowKey, row) ? undefined : row;
   }
 
+  /**
+   * Whether the row with this stamp is what is held, by a look at its header alone. False also where that cannot tell: `held` can.
+   * @throws CodedError as `Storage.get`
+   */
+  holdsStamp(rowKey: RowKey, stamp: Stamp): boolean {
+    if (this.#failure !== undefined || this.#batchOf(rowKey) !== undefined) return false;
+    const head = this.#options.storage.head?.(rowKey);
+    if (head === undefined || head.length < ROW_HEADER_BYTES) return false;
+    return compareRowStamp(head, stamp) === 0 && !this.isFlushed(rowKey, head);
+  }
+
   /** Rows that are held and not known to be in storage, of which the keys begin so. */
   pendingRows(prefix: ByteString): [RowKey, Row][] {
     const rows = new Map([...(this.#underway?.rows ?? []), ...this.#writeBatch.rows]);

@@ -8,7 +8,6 @@ import { CodedError, type ErrorCode } from '../../base/errors.ts';
 import { AllStored } from '../../replica/all-stored.ts';
 import { isRowKey, rowKeySlot } from '../../rows/key.ts';
 import {
-  compareRowStamp,
   compareStamps,
   isRowIntact,
   ROW_HEADER_BYTES,
@@ -17,6 +16,7 @@ import {
   STAMP_BYTES,
   STAMP_NONE,
   type Stamp,
+  stampTime,
 } from '../../rows/row.ts';
 import { isMade } from '../../rows/siblings.ts';
 import { GUARDED, type GuardedKey, OVER, readGuarded } from '../../wire/guard-messages.ts';
@@ -74,9 +74,9 @@ export class GuardHandler implements FamilyHandler {
       if (row !== undefined && isTooFarAhead(this.#context, rowStamp(row))) return 'clock-offset';
       if (row !== undefined && !isRowIntact(rowKey, row)) return 'unavailable';
       try {
+        // Mostly both have the same, and its value need not be read.
+        if (stampTime(base) > 0 && replica.holdsStamp(rowKey, base)) continue;
         const held = replica.held(rowKey);
-        // Mostly both have the same.
-        if (held !== undefined && compareRowStamp(held, base) === 0) continue;
         const stamp = held === undefined ? replica.flushes.of(rowKey) : rowStamp(held);
         if (!isCovered(stamp, base, row)) return stamp;
       } catch (error) {

@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { loadWithBug } from '../../../sim/bugs/load.ts';
 import { type ByteString, byteString } from '../../../src/base/bytes.ts';
 import type { Prng } from '../../../src/base/prng.ts';
+import { VALUE_HEAD_BYTES } from '../../../src/ports/storage.ts';
 import { seed } from '../../support/seed.ts';
 import { EngineWorld } from './engine-world.ts';
 import { keyOf, spaceTaken } from './space-taken.ts';
@@ -43,6 +44,8 @@ function run(
     }
     if (prng.chance(0.05)) world.pass(prng.below(300));
     const key = keyOf(prng.below(keys));
+    const head = world.engine.head(key)?.slice(0, VALUE_HEAD_BYTES);
+    assert.deepEqual(head, model.get(key)?.slice(0, VALUE_HEAD_BYTES));
     assert.deepEqual(world.engine.get(key), model.get(key));
   }
 }
