@@ -53,7 +53,7 @@ export const COLLECTION_BUGS: readonly PlantedBug[] = [
     bug: 'what changes linearizable keys is answered before it is decided',
     patches: [
       {
-        file: 'src/node/requests/round-path.ts',
+        file: 'src/node/requests/led-path.ts',
         sound: 'this.#propose(lead, rows, (error, progress) => {',
         broken: `all(undefined);
     this.#propose(lead, rows, (error, progress) => {

@@ -135,7 +135,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
     bug: 'a leader takes its own copy of a key for the newest and asks nobody',
     patches: [
       {
-        file: 'src/node/requests/round-path.ts',
+        file: 'src/node/requests/led-path.ts',
         sound: 'if (!this.#isNewest(state.rowKey, own)) this.#unchecked.push(state);',
         broken: '',
       },

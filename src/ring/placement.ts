@@ -8,7 +8,7 @@
  * docs/design/ring.md says how, and why preference lists are chosen and not walked on a ring.
  *
  * Ties are broken by Murmur3 of the member id, seeded by the partition, so equal members are mixed:
- * the partners of a node are many, and its work spreads over all of them when it fails.
+ * the partners of a node are many. Who comes second in a list is not balanced.
  */
 
 import { byteString, utf8Bytes } from '../base/bytes.ts';

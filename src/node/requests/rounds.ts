@@ -6,7 +6,7 @@
  * them is written once, if that was the newest. Fifty clients that increment one key cost one round trip, not a hundred. What a
  * program writes goes out in one frame and is stored in one batch: each replica that takes part holds all of it or nothing.
  *
- * What it is worth: on keys of linearizable policies programs are atomic whatever happens (`round-path.ts`). On others they
+ * What it is worth: on keys of linearizable policies programs are atomic whatever happens (`led-path.ts`). On others they
  * are while all nodes agree who the coordinator is: during a partition, or while a coordinator is being replaced, two nodes may do it at
  * once, and the later stamp wins: an increment can then be lost (docs/guarantees.md).
  */
@@ -22,7 +22,9 @@ import type { NodeContext } from '../shared/context.ts';
 import { deadlineError } from '../shared/context.ts';
 import { ServedByOther } from '../shared/served-by-other.ts';
 import type { StrictSlots } from '../strict/strict-slots.ts';
-import { LedPath, openParts, QuorumPath, type RoundPath } from './round-path.ts';
+import { LedPath } from './led-path.ts';
+import { QuorumPath } from './quorum-path.ts';
+import { openParts, type RoundPath } from './round-path.ts';
 import { KeyState, type Outcome, ProgramView } from './view.ts';
 
 /** A program that waits for its round. */
