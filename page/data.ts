@@ -6,7 +6,7 @@ import { useEffect, useState } from 'preact/hooks';
 import { type KeyName, type KeysPage, listKeys, nameOfText, wordsOf } from './key-store.ts';
 import { KeyView } from './key-view.ts';
 import type { ViewProps } from './overview.ts';
-import { useTopology } from './ring.ts';
+import { awayIn, useTopology } from './ring.ts';
 import type { Route } from './route.ts';
 import type { Say } from './words.ts';
 
@@ -38,7 +38,7 @@ export function Data({ look, history, say, route }: ViewProps & { readonly route
     ${
       key === undefined
         ? html`<section class="table"><p class="dim">${say('chooseKey')}</p></section>`
-        : html`<${KeyView} key=${`${db} ${key.path}`} ...${{ name: key, db, topology, say }} />`
+        : html`<${KeyView} key=${`${db} ${key.path}`} ...${{ name: key, db, topology, away: awayIn(look), say }} />`
     }
   </div>`;
 }

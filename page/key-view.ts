@@ -2,7 +2,7 @@
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
+import { useEffect, useRef, useState } from 'preact/hooks';
 import { bytesWords, durationWords } from '../src/base/words.ts';
 import type { TopologyAnswer } from '../src/http/api/topology-json.ts';
 import {
@@ -23,10 +23,11 @@ interface KeyProps {
   readonly name: KeyName;
   readonly db: number;
   readonly topology: TopologyAnswer | undefined;
+  readonly away: ReadonlySet<string>;
   readonly say: Say;
 }
 
-export function KeyView({ name, db, topology, say }: KeyProps): VNode {
+export function KeyView({ name, db, topology, away, say }: KeyProps): VNode {
   const [state, setState] = useState<KeyState | undefined>(undefined);
   const [told, setTold] = useState('');
   const read = async (): Promise<void> => {
@@ -37,6 +38,9 @@ export function KeyView({ name, db, topology, say }: KeyProps): VNode {
     }
   };
   useEffect(() => void read(), []);
+  // On a phone it stands below the list of keys.
+  const section = useRef<HTMLElement>(null);
+  useEffect(() => void section.current?.scrollIntoView({ block: 'nearest' }), [state === undefined]);
   const readAgain = (): void => {
     setTold('');
     read();
@@ -51,18 +55,18 @@ export function KeyView({ name, db, topology, say }: KeyProps): VNode {
       setTold(wordsOf(error, say));
     }
   };
-  return html`<section class="table value" aria-label=${name.text}>
+  return html`<section ref=${section} class="table value" aria-label=${name.text}>
     <h2>${name.text === '' ? '""' : name.text} <button class="plain" onClick=${readAgain}>${say('readAgain')}</button></h2>
     ${told !== '' && html`<p class="told" role="status">${told}</p>`}
     ${
       state !== undefined &&
-      html`<${Facts} ...${{ state, name, db, topology, say }} />
+      html`<${Facts} ...${{ state, name, db, topology, away, say }} />
         <${Editor} key=${state.etag} ...${{ state, name, db, say, change }} />`
     }
   </section>`;
 }
 
-function Facts({ state, name, db, topology, say }: KeyProps & { readonly state: KeyState }): VNode {
+function Facts({ state, name, db, topology, away, say }: KeyProps & { readonly state: KeyState }): VNode {
   const [newest] = state.values;
   const facts: [string, string | VNode][] = [];
   if (newest === undefined) facts.push([say('type'), say('noneFound')]);
@@ -77,7 +81,9 @@ function Facts({ state, name, db, topology, say }: KeyProps & { readonly state: 
   }
   // Keys of other databases have a prefix that decides too.
   if (topology !== undefined && db === 0 && !name.text.startsWith('base64:')) {
-    const owners = placeOf(name.text, topology).owners.join(', ');
+    const owners = placeOf(name.text, topology)
+      .owners.map((id) => (away.has(id) ? `${id} (${say('down')})` : id))
+      .join(', ');
     facts.push([say('replicas'), html`<a href=${hrefOf('ring', name.text)}>${owners}</a>`]);
   }
   return html`<dl class="facts">

@@ -47,7 +47,7 @@ function NodeCard({ node, look, rates, say, more }: NodesProps & { readonly node
   return html`<li class="node ${tone}" data-node=${id}>
     <header>
       <i class="dot"></i>
-      ${id === look.node ? html`<b>${id}</b>` : html`<a href=${`http://${address}/`}><b>${id}</b></a>`}
+      ${id === look.node || own === undefined ? html`<b>${id}</b>` : html`<a href=${`http://${address}/`}><b>${id}</b></a>`}
       <span class="state">${state}</span>
       ${id === look.node ? html`<small>${say('thisNode')}</small>` : ''}
     </header>

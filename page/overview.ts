@@ -21,6 +21,8 @@ export interface ViewProps {
 
 /** What charts show, seconds. */
 export const CHART_SECONDS = 180;
+/** With fewer the charts look empty. */
+const chartPointsFew = 15;
 const linesMax = 4;
 const commandsShown = 8;
 
@@ -72,6 +74,8 @@ export function Change({ look, say }: ViewProps): VNode | null {
   const partitions = sum((change) => change.partitions);
   const done = sum((change) => change.partitionsDone);
   const waitsFor = [...new Set(changes.flatMap((change) => change.waitsFor))];
+  const asked = look.nodes.find(({ activity }) => activity?.changeAskedBy !== undefined);
+  const asker = asked?.activity?.changeAskedBy;
   const names = first.nodes.length > 0 ? first.nodes : first.gone;
   return html`<section class="change">
     <h2>${say('change')}</h2>
@@ -80,6 +84,7 @@ export function Change({ look, say }: ViewProps): VNode | null {
       ${partitions === 0 ? '' : `. ${say('copied', done, partitions, bytesWords(sum((each) => each.bytesLeft)))}`}
       ${waitsFor.length === 0 ? '' : `. ${say('waitsFor', waitsFor.join(', '))}`}
     </p>
+    ${asker !== undefined && html`<p class="dim">${say('askedBy', asker.user, asker.from, asked!.id)}</p>`}
     <progress max=${Math.max(1, partitions)} value=${first.phase === 'switch' ? partitions : done}></progress>
   </section>`;
 }
@@ -104,6 +109,7 @@ function Work(props: ViewProps): VNode {
       <${Chart} title=${say('requestsChart')} times=${times} lines=${requests} span=${CHART_SECONDS} />
       <${Chart} title=${say('latencyChart')} times=${times} lines=${latencies} span=${CHART_SECONDS} />
     </div>
+    ${history.length < chartPointsFew && html`<p class="dim">${say('chartsBegin')}</p>`}
     <div class="pair">
       <${Keys} rates=${rates} say=${say} />
       <${Commands} rates=${rates} say=${say} />
@@ -169,7 +175,7 @@ function Keys({ rates, say }: RatesProps): VNode {
         ? html`<p class="dim">${say('noKeys')}</p>`
         : html`<table>
             <thead>
-              <tr><th>${say('key')}</th><th>${say('reads')}/s</th><th>${say('writes')}/s</th></tr>
+              <tr><th>${say('key')}</th><th>${say('perSecond', say('reads'))}</th><th>${say('perSecond', say('writes'))}</th></tr>
             </thead>
             <tbody>
               ${keys.map(

@@ -57,6 +57,11 @@ export function placeOf(key: string, { lists, partitions }: TopologyAnswer): Key
   };
 }
 
+/** The nodes that do not answer. */
+export function awayIn(look: ViewProps['look']): ReadonlySet<string> {
+  return new Set(look.nodes.filter(({ own }) => own === undefined).map(({ id }) => id));
+}
+
 export function Ring({ look, history, say, route }: ViewProps & { readonly route: Route }): VNode {
   const topology = useTopology({ look, history });
   const [key, setKey] = useState(route.key);
@@ -65,18 +70,19 @@ export function Ring({ look, history, say, route }: ViewProps & { readonly route
   if (topology === undefined) return html`<p class="dim">${say('loading')}</p>`;
   const choose = (id: string): void => setChosen(id === chosen ? undefined : id);
   const place = key === '' ? undefined : placeOf(key, topology);
-  const away = new Set(look.nodes.filter(({ own }) => own === undefined).map(({ id }) => id));
+  const away = awayIn(look);
   return html`<section class="ring">
     <div class="half drawing"><${Drawing} ...${{ topology, place, away, chosen }} /></div>
     <div class="half">
       <label class="find">
         ${say('whereIs')}
         <input
-          type="search" value=${key} placeholder="cart:7" autocapitalize="off" spellcheck=${false}
+          type="search" value=${key} placeholder=${say('typeKey')} autocapitalize="off" spellcheck=${false}
           onInput=${(event: InputEvent) => setKey((event.target as HTMLInputElement).value)}
         />
       </label>
       ${place === undefined ? '' : html`<${Place} ...${{ place, topology, away, say }} />`}
+      <h2>${say('shares')}</h2>
       <${Owners} ...${{ topology, away, say, chosen, choose }} />
       <p class="dim">${say('ringLegend', topology.partitions, topology.replicas)}</p>
     </div>
@@ -89,10 +95,15 @@ interface PartsProps {
   readonly say: Say;
 }
 
+/** Neither green nor red, which say elsewhere how a node is. */
+const hues = [215, 45, 285, 185, 250, 315];
+const lightnesses = [52, 34, 72];
+
 /** A node has its colour by its place among the names. */
 function colorOf(topology: TopologyAnswer, id: string): string {
-  const { ids } = topology.lists!;
-  return `hsl(${Math.round((ids.indexOf(id) / ids.length) * 360 + 215) % 360} 62% 52%)`;
+  const place = Math.max(0, topology.lists!.ids.indexOf(id));
+  const lightness = lightnesses[Math.floor(place / hues.length) % lightnesses.length];
+  return `hsl(${hues[place % hues.length]} 70% ${lightness}%)`;
 }
 
 function Place({ place, topology, away, say }: PartsProps & { readonly place: KeyPlace }): VNode {
@@ -130,7 +141,7 @@ function Owners({ topology, away, say, chosen, choose }: OwnersProps): VNode {
             <button class="plain" aria-pressed=${id === chosen} onClick=${() => choose(id)}>
               <i class="chip" style=${{ background: colorOf(topology, id) }}></i>${id}
             </button>
-            ${away.has(id) ? say('down') : ''}
+            ${away.has(id) && html`<span class="waits">${say('down')}</span>`}
           </th>
           <td>${share(primaries)}${next && next.primaries !== primaries ? ` → ${share(next.primaries)}` : ''}</td>
           <td>${share(replicas)}${next && next.replicas !== replicas ? ` → ${share(next.replicas)}` : ''}</td>

@@ -306,8 +306,7 @@ function welcome({ dataDir, plan, config }: Cluster, crew: Crew): string {
   const last = hands.at(-1)!.node.respPort;
   const auth = password === undefined ? '' : ' -a PASSWORD';
   const bearer = auth === '' ? '' : "-H 'Authorization: Bearer PASSWORD' ";
-  const durability =
-    storage.engine === 'memory' ? 'memory only' : `${storage.engine}, fsync ${storage.durability}`;
+  const durability = storage.engine === 'memory' ? 'memory only' : `on disk, fsync ${storage.durability}`;
   return [
     '',
     `Dure ${VERSION}: ${count === 1 ? '1 node' : `${count} nodes`}, N=${n} R=${policy.r} W=${policy.w}` +

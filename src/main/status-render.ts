@@ -251,7 +251,7 @@ function storageCell({ answer }: NodeView): Cell {
 
 const verdictWords: Readonly<Record<ClusterView['verdict'], string>> = {
   well: 'All is well.',
-  degraded: 'Degraded: everything is served; something is missing, late, or no longer spare.',
+  degraded: 'Degraded: everything is served; a node or a copy is away, behind, or near a limit.',
   critical: 'Critical: some requests fail now, or will before long.',
 };
 const verdictTones: Readonly<Record<ClusterView['verdict'], Tone>> = {

@@ -5,6 +5,8 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
+import { type AddressInfo, createServer } from 'node:net';
 import { after, before, describe, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import type { TopologyAnswer } from '../../src/http/api/topology-json.ts';
@@ -59,8 +61,10 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
   test('names the keys that are asked for most, whatever they are called', async () => {
     const client = new RedisClient(cluster.respPort(1));
     await client.ask(['SET', hostileKey, 'v']);
+    await client.ask(['COMMAND', 'DOCS']);
     await client.ask(['SET', 'catalogue', 'x'.repeat(150_000)]);
     await page.getByRole('region', { name: 'Large keys' }).getByText('SET catalogue').waitFor();
+    assert.equal(await page.getByRole('region', { name: 'Large keys' }).getByText('COMMAND').count(), 0);
     let isOver = false;
     const load = (async () => {
       while (!isOver) await client.ask(['GET', hostileKey]);
@@ -88,6 +92,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
       .getByText(/\d+ rows wait for it/)
       .waitFor();
     await page.getByText(/start n3 again/).waitFor();
+    assert.equal(await node('n3').getByRole('link').count(), 0, 'its own page is down too');
     await treat('n3', 'revive');
     await node('n3').getByText(/^up /).waitFor();
     await node('n3').getByText('nothing waits for it').waitFor();
@@ -254,6 +259,33 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     }
   });
 
+  test('says who asked for a change of members, also of another node', async () => {
+    const post = async (path: string, body: object): Promise<void> => {
+      const headers = { 'content-type': 'application/json' };
+      const answer = await fetch(`${pageOf(1)}v1/${path}`, {
+        method: 'POST',
+        headers,
+        body: JSON.stringify(body),
+      });
+      assert.ok(answer.ok, await answer.text());
+    };
+    const isSteady = async (): Promise<boolean> =>
+      ((await (await fetch(`${pageOf(1)}status`)).json()) as StatusAnswer).change === undefined;
+    await page.getByRole('link', { name: 'Overview' }).click();
+    await until(isSteady, 'the change before is over', BROWSER_MS);
+    // The newcomer never says a word, so the change stays under way.
+    const mute = createServer((socket) => socket.destroy())
+      .listen(0, '127.0.0.1')
+      .unref();
+    await once(mute, 'listening');
+    const { port } = mute.address() as AddressInfo;
+    await post('nodes', { id: 'n9', host: '127.0.0.1', peerPort: port, respPort: 0, httpPort: 0 });
+    await page.getByText(/Asked for by user default from 127\.0\.0\.1:\d+, at n2/).waitFor();
+    await post('topology/cancel', {});
+    await page.getByText('Change of members under way').waitFor({ state: 'hidden' });
+    mute.close();
+  });
+
   test('sets a policy, and takes it back', async () => {
     await page.getByRole('link', { name: 'Change', exact: true }).click();
     const policies = page.getByRole('region', { name: 'Policies' });
@@ -294,6 +326,11 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     await korean.getByRole('button', { name: 'English' }).click();
     await korean.getByRole('heading', { name: /^All is well/ }).waitFor();
     assert.ok(Number(await korean.evaluate('document.documentElement.scrollWidth')) <= 360, 'in English too');
+    await korean.getByRole('link', { name: 'Data' }).click();
+    await korean.locator('.keys button').first().click();
+    const isInSight = async (): Promise<boolean> =>
+      (await korean.locator('.facts').boundingBox())!.y < phone.viewport.height - 50;
+    await until(isInSight, 'a key that is chosen comes into sight', BROWSER_MS);
     await korean.context().close();
   });
 

@@ -69,6 +69,8 @@ export interface ActivityAnswer {
   readonly slow: readonly SlowCommand[];
   /** The largest first; left out by an older node. */
   readonly large?: readonly LargeCommand[];
+  /** Who asked for the latest change of members, if they asked this node. */
+  readonly changeAskedBy?: { readonly user: string; readonly from: string };
 }
 
 const slowShown = 10;
@@ -82,8 +84,19 @@ export function addActivity(
 ): void {
   app.get('/activity', async (request, reply) => {
     reception.of(request).policies();
-    return reply.header('cache-control', 'no-store').send(activityAnswer(node, sources));
+    return reply
+      .header('cache-control', 'no-store')
+      .send({ ...activityAnswer(node, sources), ...askerOfChange(node, reception) });
   });
+}
+
+function askerOfChange(
+  { topology }: NodeApi,
+  { lastChange }: Reception,
+): Pick<ActivityAnswer, 'changeAskedBy'> {
+  if (lastChange === undefined || lastChange.id !== topology.change?.id) return {};
+  const { user, from } = lastChange.asker;
+  return { changeAskedBy: { user: textOf(user), from } };
 }
 
 function activityAnswer(node: NodeApi, { statistics, table }: ActivitySources): ActivityAnswer {
@@ -115,7 +128,7 @@ function activityAnswer(node: NodeApi, { statistics, table }: ActivitySources): 
       const { amount, ...command } = loggedCommand(shown);
       return { ...command, milliseconds: amount / 1000 };
     }),
-    large: largest(statistics),
+    large: largest(statistics, table),
   };
 }
 
@@ -130,9 +143,10 @@ function loggedCommand(shown: unknown): Omit<SlowCommand, 'milliseconds'> & { re
 }
 
 /** Of the large requests and replies each key is shown once: it stands behind the name of the command. */
-function largest({ largeRequests, largeReplies }: Statistics): readonly LargeCommand[] {
+function largest({ largeRequests, largeReplies }: Statistics, table: CommandLookup): readonly LargeCommand[] {
   const all = [largeRequests, largeReplies]
     .flatMap((log) => log.last(log.length).map(loggedCommand))
+    .filter(({ command }) => table.find(bytesOf(command.split(' ')[0]!))?.spec.keys !== undefined)
     .sort((a, b) => b.amount - a.amount);
   const byKey = new Map(all.toReversed().map((each) => [each.command.split(' ')[1], each]));
   return [...byKey.values()]

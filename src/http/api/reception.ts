@@ -8,6 +8,7 @@
 
 import type { FastifyRequest } from 'fastify';
 import { type ByteString, byteString } from '../../base/bytes.ts';
+import type { Asker } from '../../commands/command.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { Account, DEFAULT_USER, OWNER } from '../../users/account.ts';
 import { Problem } from './problem.ts';
@@ -39,6 +40,8 @@ export class Reception {
   readonly #node: NodeApi;
   readonly #commands: Commands | undefined;
   readonly #nodes: WeakMap<FastifyRequest, UserNode> = new WeakMap();
+  /** The last change of members that was begun by a request to this node. */
+  lastChange: { readonly id: number; readonly asker: Asker } | undefined = undefined;
 
   /** @param commands left out where everybody may do everything */
   constructor(node: NodeApi, commands: Commands | undefined) {

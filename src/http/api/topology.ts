@@ -86,7 +86,7 @@ export function addTopology(app: FastifyInstance, reception: Reception): void {
   for (const [method, path, read] of changes) {
     app[method](path, { bodyLimit: bodyBytesMax }, (request) => {
       const node = reception.of(request);
-      return change(node, request, read(request, node));
+      return change(reception, request, read(request, node));
     });
   }
 }
@@ -103,10 +103,11 @@ export function topologyRoute(path: string): string {
 }
 
 async function change(
-  node: UserNode,
+  reception: Reception,
   request: FastifyRequest,
   wish: TopologyRequest,
 ): Promise<TopologyAnswer | TopologyPlan> {
+  const node = reception.of(request);
   const { plan } = checked(CHANGE_QUERY, request.query, 'query');
   if (plan) {
     node.askToPlan();
@@ -114,8 +115,11 @@ async function change(
   }
   // Asked twice is as good as asked once; but to be forced is asked of one node, once.
   if (wish.kind !== 'force') markRepeatable(request);
+  const before = node.topology.change?.id;
   return new Promise((resolve, reject) => {
-    node.changeTopology(wish, (error, _topology, warnings = []) => {
+    node.changeTopology(wish, (error, topology, warnings = []) => {
+      const id = topology?.change?.id;
+      if (id !== undefined && id !== before) reception.lastChange = { id, asker: node.asker };
       if (error !== undefined) reject(error);
       else resolve({ ...topologyAnswer(node), ...(warnings.length > 0 ? { warnings } : {}) });
     });

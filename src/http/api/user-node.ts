@@ -86,7 +86,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     const told: Told = (code) => {
       const reply = code === undefined ? undefined : new ErrorReply(code, '');
       for (const { command, args } of asked) {
-        audit?.note(this.#asker, table.findFull(command.fullName)!, args, reply);
+        audit?.note(this.asker, table.findFull(command.fullName)!, args, reply);
       }
     };
     const denial = rights === undefined ? undefined : firstDenial(rights, asked);
@@ -97,13 +97,13 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     throw new Problem('forbidden', `${wordsOfDenial(denial, account.name)}; nothing was done`, 'fail');
   }
 
-  get #asker(): Asker {
+  get asker(): Asker {
     return { user: this.#visitor.account.name, from: this.#visitor.address };
   }
 
   /** Tells of work on the cluster, which no command stands for. */
   #tell(action: string, detail: string, code?: string): void {
-    this.#commands?.audit?.tell(this.#asker, action, detail, code ?? 'done');
+    this.#commands?.audit?.tell(this.asker, action, detail, code ?? 'done');
   }
 
   // What everybody may know.

@@ -15,7 +15,7 @@ import type { ChangeKind } from '../../topology/topology.ts';
 
 /**
  * - `well`: nothing is amiss that anybody would have to know of.
- * - `degraded`: everything is served; something is missing, late, or no longer spare.
+ * - `degraded`: everything is served; a node or a copy is away, behind, or near a limit.
  * - `critical`: some requests fail now, or will shortly.
  */
 export type Verdict = 'well' | 'degraded' | 'critical';

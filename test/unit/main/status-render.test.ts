@@ -91,7 +91,7 @@ Cluster shop: 3 nodes, N=3, epoch 2, Dure 0.1.0
   n2    b     up 3h 12m  alive       0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
   n3    c     joining    alive       0.4      0        0    0  joining             3m  yes    0.6ms  1.0 GiB
 
-Degraded: everything is served; something is missing, late, or no longer spare.
+Degraded: everything is served; a node or a copy is away, behind, or near a limit.
 
 !  the join of n3: n3 fetches, 320 of 512 partitions, about 1m to go (n1, n2 say)
    Means: everything is served as before; until it is done a little of the nodes and the network
@@ -116,7 +116,7 @@ Cluster shop: 3 nodes, 2 answer, N=3, epoch 1, Dure 0.1.0
   n2    b     up 3h 12m  alive       0.4    800        0       0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
   n3    c     no answer  down        >99      -    2,004  3m 18s  -                    -  -      0.6ms  -
 
-Degraded: everything is served; something is missing, late, or no longer spare.
+Degraded: everything is served; a node or a copy is away, behind, or near a limit.
 
 !  n3 is down, silent for 3m 20s (n1, n2 say)
    Means: its keys are served by their other replicas, with one copy less; 2,004 rows wait for it on
@@ -185,7 +185,7 @@ Cluster shop: 3 nodes, N=3, epoch 1, Dure 0.1.0
   n2    b     up 3h 12m  alive       0.4      0        0    0  12 differ, round 41 %       3m  rebuilding 41 %  0.6ms  1.0 GiB
   n3    c     up 3h 12m  alive       0.4      0        0    0  equal, 5m ago               3m  yes              0.6ms  1.0 GiB
 
-Degraded: everything is served; something is missing, late, or no longer spare.
+Degraded: everything is served; a node or a copy is away, behind, or near a limit.
 
 !  n2 lost data (its directory was empty) and is being made whole: 420 of 1024 partitions
    Means: what it cannot vouch for is read from the other replicas; until it is whole there is one
@@ -213,7 +213,7 @@ Cluster shop: 4 nodes, 3 answer, N=3, epoch 1, Dure 0.1.0
   n3    c     up 3h 12m  alive       0.4      0        0    0  equal, 5m ago              3m  yes    0.6ms  1.0 GiB
   n4    a     no answer  down        >99      -        0    0  -                           -  -      0.6ms  -
 
-Degraded: everything is served; something is missing, late, or no longer spare.
+Degraded: everything is served; a node or a copy is away, behind, or near a limit.
 
 !  n4 is down, silent for 4h (n1, n2, n3 say)
    Means: its keys are served by their other replicas, with one copy less.
@@ -240,7 +240,7 @@ Cluster shop: 3 nodes, N=3, epoch 1, Dure 0.1.0
   n2    b     up 3h 12m  unreached 1/2  0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
   n3    c     up 3h 12m  alive          0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
 
-Degraded: everything is served; something is missing, late, or no longer spare.
+Degraded: everything is served; a node or a copy is away, behind, or near a limit.
 
 !  n1 does not reach n2, though n3 hears it
    Means: the network between the two is cut or slow; each goes on with whom it reaches.
@@ -258,7 +258,7 @@ Cluster shop: 3 nodes, N=3, epoch 1, Dure 0.1.0
   n2    b     up 3h 12m  unreached 1/2  0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
   n3    c     up 3h 12m  alive          0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
 
-Degraded: everything is served; something is missing, late, or no longer spare.
+Degraded: everything is served; a node or a copy is away, behind, or near a limit.
 
 !  n1 and n2 do not reach each other; others hear both
    Means: the network between the two is cut or slow; each goes on with whom it reaches.
@@ -317,7 +317,7 @@ Cluster shop: 3 nodes, 2 answer, N=3, epoch 1, Dure 0.1.0
   n2    b     no answer  alive       0.4      -        0    0  -                    -  -      0.6ms  -
   n3    c     up 3h 12m  alive       0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
 
-Degraded: everything is served; something is missing, late, or no longer spare.
+Degraded: everything is served; a node or a copy is away, behind, or near a limit.
 
 !  n2 does not answer at 127.0.0.1:8372: no answer within 1 s
    Means: the other nodes hear it, so its data is served; it cannot be looked at from here.
