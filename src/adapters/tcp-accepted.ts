@@ -24,13 +24,6 @@ export type ReadFrom = (socket: Socket, take: (chunk: Uint8Array) => void) => vo
 
 const slab = new Slab();
 
-/** A copy of the bytes that stays. */
-function kept(chunk: Uint8Array): Uint8Array {
-  const copy = slab.take(chunk.length);
-  copy.set(chunk);
-  return copy;
-}
-
 export interface AcceptedHost {
   readonly nodeId: NodeId;
   readonly bootId: number;
@@ -128,7 +121,7 @@ export class AcceptedConnection {
       return;
     }
     try {
-      this.#splitter.push(kept(chunk));
+      this.#splitter.push(slab.copy(chunk));
     } catch (error) {
       // What the node throws is a bug and must not be mistaken for a bad stream.
       if (this.#handling || !(error instanceof CodedError)) throw error;
