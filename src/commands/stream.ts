@@ -3,7 +3,7 @@
  *
  * | Name | Value |
  * |---|---|
- * | `e`, id, writer | an entry: its fields and values |
+ * | `e`, id, writer | an entry: its fields and values, then the id of its writer's entry before it |
  * | `m`, writer | of their entries the last id and how many there ever were, and the greatest id that they deleted |
  * | `g`, group | the id delivered last, how many entries were read up to there, and up to where the entries of each writer |
  * | `c`, group, consumer | when it asked last, and when it got something last |
@@ -12,6 +12,9 @@
  * An id is 16 bytes, so that the order of names is that of entries. Two nodes that cannot hear each other may give one id to two entries:
  * the writer in the name keeps both. For the same reason what one of them added may have lower ids than what a group was given by the
  * other; so a group knows how far it is by writer.
+ *
+ * The parts of a large stream may come in any order, so an entry may be missing between two that are there. A group notes such a *gap*
+ * when it passes it, and is given what turns up there later.
  */
 
 import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../base/bytes.ts';
@@ -128,7 +131,20 @@ export interface Group {
 export interface GroupProgress {
   readonly start: StreamId;
   readonly byWriter: ReadonlyMap<ByteString, StreamId>;
+  readonly gaps: readonly Gap[];
 }
+
+/** Ids of one writer that a group has passed, and was not given: their entries were deleted, or have not come yet. */
+interface Gap {
+  readonly writer: ByteString;
+  readonly after: StreamId;
+  readonly upTo: StreamId;
+}
+
+/** A group keeps the latest ones: those of deleted entries never close. */
+const gapsMax = 16;
+/** Entries of other writers may lie in a gap: so many are looked at from each of its ends. */
+const gapLookMax = 256;
 
 export interface Consumer {
   readonly seenAt: number;
@@ -246,7 +262,18 @@ export class Stream {
   }
 
   /** Fields and values, in the order in which they were given. */
-  fieldsOf({ name }: Entry): Uint8Array[] {
+  fieldsOf(entry: Entry): Uint8Array[] {
+    const blobs = this.#blobsOf(entry);
+    return blobs.length % 2 === 0 ? blobs : blobs.slice(0, -1);
+  }
+
+  /** The id of its writer's entry before it, where it tells. */
+  #idBefore(entry: Entry): StreamId {
+    const blobs = this.#blobsOf(entry);
+    return blobs.length % 2 === 0 ? ID_MIN : byteString(blobs.at(-1)!);
+  }
+
+  #blobsOf({ name }: Entry): Uint8Array[] {
     const reader = new ByteReader(this.#values.get(name)!.value);
     const fields: Uint8Array[] = [];
     while (reader.remaining > 0) fields.push(reader.blob());
@@ -256,11 +283,12 @@ export class Stream {
   /** @param isOwn the id was made here, so that another node may make the same one */
   add(id: StreamId, fields: readonly Uint8Array[], isOwn: boolean): void {
     const writer = isOwn ? u64Text(BigInt(this.#values.mark().actor)).slice(2) : '';
+    const facts = this.#factsAt(`m${writer}`);
     const value = encoded((own) => {
       for (const field of fields) own.blob(field);
+      own.blob(bytesOf(facts.lastId));
     });
     this.#values.set(`e${id}${writer}`, value);
-    const facts = this.#factsAt(`m${writer}`);
     this.#setFacts(`m${writer}`, { ...facts, lastId: id, entriesAdded: facts.entriesAdded + 1 });
   }
 
@@ -287,8 +315,18 @@ export class Stream {
     const entriesRead = reader.f64();
     const start = reader.text();
     const byWriter = new Map<ByteString, StreamId>();
-    while (reader.remaining > 0) byWriter.set(reader.text(), reader.text());
-    return { lastId: byteString(value.subarray(0, idBytes)), entriesRead, progress: { start, byWriter } };
+    const gaps: Gap[] = [];
+    while (reader.remaining > 0) {
+      const writer = reader.text();
+      const ids = reader.text();
+      if (ids.length === idBytes) byWriter.set(writer, ids);
+      else gaps.push({ writer, after: ids.slice(0, idBytes), upTo: ids.slice(idBytes) });
+    }
+    return {
+      lastId: byteString(value.subarray(0, idBytes)),
+      entriesRead,
+      progress: { start, byWriter, gaps },
+    };
   }
 
   setGroup(name: ByteString, { lastId, entriesRead, progress }: Group): void {
@@ -300,13 +338,62 @@ export class Stream {
         writer.text(own);
         writer.text(id);
       }
+      for (const gap of progress?.gaps ?? []) {
+        writer.text(gap.writer);
+        writer.text(gap.after + gap.upTo);
+      }
     });
     this.#values.set(`g${name}`, value);
   }
 
-  /** What a group was not given yet, in the order of ids, and how far it is with that. */
+  /** What a group was not given yet, in the order of ids, and how far it is with that: the same object if no further. */
   unread(progress: GroupProgress, countMax: number): { entries: Entry[]; progress: GroupProgress } {
-    const { start, byWriter } = progress;
+    const { start } = progress;
+    const late = progress.gaps.flatMap((gap) => this.#entriesIn(gap)).slice(0, countMax);
+    const ahead = late.length < countMax ? this.#ahead(progress, countMax - late.length) : undefined;
+    if (ahead === undefined && late.length === 0) return { entries: [], progress };
+    const entries = [...late, ...(ahead?.entries ?? [])].sort((a, b) => (a.name < b.name ? -1 : 1));
+    const { byWriter } = ahead ?? progress;
+    const passed = [...progress.gaps];
+    // One row comes whole.
+    if (this.#values.hasParts) {
+      for (const [writer, upTo] of byWriter) {
+        const after = greater(start, progress.byWriter.get(writer) ?? start);
+        if (after < upTo) passed.push({ writer, after, upTo });
+      }
+    }
+    const gaps = passed.flatMap((gap) => this.#leftOf(gap, entries)).slice(-gapsMax);
+    return { entries, progress: { start, byWriter, gaps } };
+  }
+
+  #entriesIn({ writer, after, upTo }: Gap): Entry[] {
+    const isOwn = ({ name }: Entry): boolean => writerOf(name) === writer;
+    const from = idAfter(after)!;
+    const first = this.range(from, upTo, gapLookMax);
+    if (first.length < gapLookMax || first.some(isOwn)) return first.filter(isOwn);
+    return this.range(from, upTo, gapLookMax, true).reverse().filter(isOwn);
+  }
+
+  /** What is left of a gap when entries were given. @param given in the order of ids */
+  #leftOf(gap: Gap, given: readonly Entry[]): Gap[] {
+    const { writer, upTo } = gap;
+    let { after } = gap;
+    const left: Gap[] = [];
+    for (const entry of given) {
+      if (writerOf(entry.name) !== writer || entry.id <= after || entry.id > upTo) continue;
+      const before = this.#idBefore(entry);
+      if (after < before && before < entry.id) left.push({ writer, after, upTo: before });
+      after = entry.id;
+    }
+    if (after < upTo) left.push({ writer, after, upTo });
+    return left;
+  }
+
+  /** The entries beyond where a group is, and how far it comes by them; undefined if nothing was added. */
+  #ahead(
+    { start, byWriter }: GroupProgress,
+    countMax: number,
+  ): { entries: Entry[]; byWriter: GroupProgress['byWriter'] } | undefined {
     const givenOf = (writer: ByteString): StreamId => greater(start, byWriter.get(writer) ?? start);
     const next = new Map(byWriter);
     let from = ID_MAX;
@@ -319,17 +406,17 @@ export class Stream {
       next.set(writer, lastId);
     }
     const after = idAfter(from);
-    if (after === undefined) return { entries: [], progress };
+    if (after === undefined) return undefined;
     // What lies between may have been given: it is looked further until there are enough.
     for (let most = countMax; ; most *= 4) {
       const found = this.range(after, ID_MAX, most);
       const entries = found.filter(({ name, id }) => id > givenOf(writerOf(name))).slice(0, countMax);
       if (entries.length < countMax && found.length === most) continue;
-      // Where there is no more, those that were deleted since count as given.
-      if (entries.length < countMax) return { entries, progress: { start, byWriter: next } };
+      // Where there is no more, those that are not there are passed.
+      if (entries.length < countMax) return { entries, byWriter: next };
       const reached = new Map(byWriter);
       for (const { name, id } of entries) reached.set(writerOf(name), id);
-      return { entries, progress: { start, byWriter: reached } };
+      return { entries, byWriter: reached };
     }
   }
 

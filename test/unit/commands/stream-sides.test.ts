@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
+import { Prng } from '../../../src/base/prng.ts';
 import { ID_MAX, ID_MIN, idOf, Stream } from '../../../src/commands/stream.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
@@ -10,6 +11,7 @@ import { mergeRows } from '../../../src/rows/merge.ts';
 import { KIND_STREAM } from '../../../src/rows/names.ts';
 import { type Row, STAMP_NONE } from '../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
+import { seed } from '../../support/seed.ts';
 
 const rowKey = rowKeyOf('s');
 const group = 'g';
@@ -19,17 +21,20 @@ class Side {
   row: Row | undefined;
   readonly #actor: number;
   #counter = 0;
+  /** It is to behave as one that lies in several rows. */
+  isLarge = false;
 
   constructor(actor: number) {
     this.#actor = actor;
   }
 
-  #change<T>(run: (stream: Stream) => T): T {
+  #change<T>(run: (stream: Stream, values: Collection) => T): T {
     const versions = versionsOfRow(this.row);
     const values = new Collection(versions, 0, STAMP_NONE);
     values.kindNew = KIND_STREAM;
     values.mark = () => ({ time: 1, logical: 0, actor: this.#actor });
-    const result = run(new Stream(values));
+    Object.defineProperty(values, 'hasParts', { value: this.isLarge });
+    const result = run(new Stream(values), values);
     const counter = ++this.#counter;
     const event = { time: 100 + counter, logical: 0, actor: this.#actor, counter };
     if (values.changes > 0) this.row = values.rowsOfChange(rowKey, versions, versions, event).get(rowKey)!;
@@ -59,6 +64,21 @@ class Side {
       const id = idOf(BigInt(time), 0n);
       for (const entry of stream.range(id, id)) stream.remove(entry);
     });
+  }
+
+  /** Takes an entry away as if its part had not come. @returns what lets it come */
+  withhold(time: number): () => void {
+    const id = idOf(BigInt(time), 0n);
+    const [name, value] = this.#change((stream, values) => {
+      const { name } = stream.range(id, id)[0]!;
+      return [name, values.get(name)!.value] as const;
+    });
+    this.remove(time);
+    return () => this.#change((_, values) => values.set(name, value));
+  }
+
+  get gaps(): number {
+    return this.#change((stream) => stream.group(group)!.progress.gaps.length);
   }
 
   get added(): number {
@@ -115,6 +135,54 @@ describe('a stream that two sides changed', () => {
     assert.deepEqual(side.read(9), [10]);
     const { row } = side;
     assert.deepEqual(side.read(9), []);
+    assert.equal(side.row, row);
+  });
+});
+
+describe('a large stream whose parts come in any order', () => {
+  const large = (entries: number): Side => {
+    const side = new Side(1);
+    side.isLarge = true;
+    side.begin();
+    for (let time = 1; time <= entries; time++) side.add(time);
+    return side;
+  };
+
+  it('gives its group each entry once, and keeps no gap in the end', () => {
+    const prng = new Prng(seed);
+    const times = Array.from({ length: 20 }, (_, at) => at + 1);
+    for (let run = 0; run < 100; run++) {
+      const side = large(times.length);
+      const late = times.filter(() => prng.chance(0.4)).map((time) => side.withhold(time));
+      const given: number[] = [];
+      while (late.length > 0) {
+        given.push(...side.read(prng.pick([1, 3, 50])));
+        if (prng.chance(0.5)) late.splice(prng.below(late.length), 1)[0]!();
+      }
+      given.push(...side.read(50));
+      assert.deepEqual(
+        given.sort((a, b) => a - b),
+        times,
+      );
+      assert.equal(side.gaps, 0);
+    }
+  });
+
+  it('gives one that comes after those around it were trimmed', () => {
+    const side = large(4);
+    const arrive = side.withhold(2);
+    for (const time of [1, 3]) side.remove(time);
+    assert.deepEqual(side.read(9), [4]);
+    arrive();
+    assert.deepEqual([side.read(9), side.read(9)], [[2], []]);
+  });
+
+  it('keeps few gaps of deleted entries, and writes nothing for them', () => {
+    const side = large(100);
+    for (let time = 1; time <= 100; time += 2) side.remove(time);
+    assert.equal(side.read(100).length, 50);
+    const { row } = side;
+    assert.deepEqual([side.read(9), side.gaps], [[], 16]);
     assert.equal(side.row, row);
   });
 });
