@@ -111,7 +111,8 @@ export class StandbyCollections {
   #followSome(kept: Kept): void {
     const { replica, wall } = this.#context();
     const { rowKey, collection, changed } = kept;
-    if (kept.waiting !== undefined) return;
+    // Changes that a round has not written are taken back by the next round alone: that one may still be under way.
+    if (kept.waiting !== undefined || collection.changes > 0) return;
     try {
       const head = newestOf(replica, rowKey, undefined);
       const isAlive = isAliveInPart(versionsOfRow(head), wall(), replica.flushes.of(rowKey));

@@ -115,3 +115,25 @@ it('one that expires while it is read into memory is gone, and nothing waits for
   assert.equal(change('n2', 'a new one'), 1);
   cluster.finish();
 });
+
+it('a replica that once failed to change it lives on when the coordinator writes the same field', () => {
+  const { cluster, key, change } = start();
+  cluster.advance(1500);
+  cluster.kill('n1');
+  cluster.advance(100);
+  assert.equal(change('n2'), 500);
+  cluster.hold('n3', 'n2');
+  const failed = cluster.update('n2', key, 'fill', [key, 'disputed']);
+  cluster.advance(3000);
+  assert.equal(failed.error?.outcome, 'fail');
+  cluster.releaseAll();
+  cluster.restart('n1');
+  cluster.advance(3000);
+  assert.equal(change('n1'), 500);
+  cluster.advance(7000);
+  assert.equal(change('n1', 'disputed'), 501);
+  cluster.advance(100);
+  cluster.kill('n1');
+  cluster.advance(100);
+  assert.equal(change('n2'), 501);
+});
