@@ -21,7 +21,7 @@ export interface DiskProfile extends VolumeProfile {
   readonly logBytes: number;
   /** Between two ticks of the engine: what is not durable yet is synced then. */
   readonly tickUs: Micros;
-  /** Whether the machine tells one boot from another: then it is known after a power loss that writes may be missing. */
+  /** Whether the machine tells one boot from another: then it is known after a power loss that writes may be missing. Real ones do. */
   readonly tellsBoots: boolean;
 }
 

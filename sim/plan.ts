@@ -285,7 +285,7 @@ function drawDisk(prng: Prng): DiskProfile {
     writeBackShare: prng.pick([0, 0.1]),
     logBytes: prng.pick([4, 16, 64]) * 1024,
     tickUs: prng.pick([50_000, 200_000, 1_000_000]),
-    tellsBoots: prng.chance(0.5),
+    tellsBoots: true,
   };
 }
 

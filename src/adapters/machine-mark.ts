@@ -6,11 +6,12 @@
  * of the machine. A process that finds it so under a later boot knows that the machine went down with commits that may
  * not have been synced.
  *
- * The boot is named by the id that Linux draws. Where a system has none, nothing can be told: then only the other
- * members, who remember what this node acknowledged, notice (`src/node/recovery/disk-loss-detector.ts`).
+ * The boot is named by the id that Linux draws, and elsewhere by its time. A clock that was set since then looks like another
+ * boot, which costs a comparison with the other replicas.
  */
 
 import { closeSync, fsyncSync, openSync, readFileSync, writeSync } from 'node:fs';
+import { uptime } from 'node:os';
 import { join } from 'node:path';
 import { syncPath } from './durable-file.ts';
 
@@ -22,24 +23,35 @@ function markPath(directory: string): string {
   return join(directory, 'machine');
 }
 
-/** The id of this boot of the machine; undefined where the system does not tell. */
-function bootId(): string | undefined {
+/** The time of one boot, computed twice, differs by less than this, and a machine takes longer to come up again; seconds. */
+const bootSlackSeconds = 5;
+
+/** When this machine was booted, seconds since 1970. */
+export function bootTime(): string {
+  return String(Math.round(Date.now() / 1000 - uptime()));
+}
+
+function bootName(): string {
   try {
-    return readFileSync(bootIdPath, 'utf8').trim() || undefined;
+    return readFileSync(bootIdPath, 'utf8').trim() || bootTime();
   } catch {
-    return undefined;
+    return bootTime();
   }
+}
+
+function isSameBoot(one: string, other: string): boolean {
+  return one === other || Math.abs(Number(one) - Number(other)) < bootSlackSeconds;
 }
 
 export class MachineMark {
   readonly #directory: string;
-  readonly #boot: string | undefined;
+  readonly #boot: string;
   /** The machine went down while commits may not have been durable, in words; undefined if not so. */
   readonly loss: string | undefined;
   #text = '';
 
   /** Reads the mark that the last process left. */
-  constructor(directory: string, boot: string | undefined = bootId()) {
+  constructor(directory: string, boot: string = bootName()) {
     this.#directory = directory;
     this.#boot = boot;
     try {
@@ -48,7 +60,7 @@ export class MachineMark {
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
     }
     const [state, bootBefore] = this.#text.split(' ');
-    const went = state === atWork && boot !== undefined && bootBefore !== undefined && bootBefore !== boot;
+    const went = state === atWork && bootBefore !== undefined && !isSameBoot(bootBefore, boot);
     this.loss = went
       ? 'the machine went down before the last writes were synced (durability interval), so some that were acknowledged may be gone'
       : undefined;
@@ -61,7 +73,7 @@ export class MachineMark {
   set(isAtWork: boolean): void {
     const text = `${isAtWork ? atWork : clean} ${this.#boot}`;
     const isNeeded = isAtWork || this.#text.startsWith(atWork);
-    if (this.#boot === undefined || !isNeeded || text === this.#text) return;
+    if (!isNeeded || text === this.#text) return;
     // In place, since there may be no space, and of one length: a torn write leaves one or the other, or what means nothing.
     closeSync(openSync(markPath(this.#directory), 'a'));
     const handle = openSync(markPath(this.#directory), 'r+');
