@@ -411,6 +411,8 @@ export class Collection {
     const isAnew = this.#steps.some(({ name }) => name === undefined);
     // After one that expired, of a key without values too: others may hand in more of that.
     if (isAnew && ((isTold && this.isCollection) || this.#begunAt !== 0)) {
+      // What is stamped later than the time of expiry outlives it, and stamps follow the clock that is furthest ahead.
+      if (this.#expireAt !== 0) this.#expireAt = Math.max(this.#expireAt, event.time + 1);
       const lifetime = { expireAt: this.#expireAt, begunAt: this.#begunAt };
       said.push(this.#said(EXPIRY_NAME, expiryValue(lifetime), event));
     }

@@ -47,7 +47,8 @@ export class PartWalk {
     const page = (from: RowKey): void => {
       this.#storage.range({ from, to: rowKey + end, limit, headsOnly }, (error, entries) => {
         if (error !== undefined) {
-          next(error, undefined);
+          // Storage may fail at once, and who began the walk is not waiting for its end yet.
+          this.later(() => next(error, undefined));
           return;
         }
         next(

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
+import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import type { Policy } from '../../../src/coordinator/policy.ts';
 import type { Program, UpdateFunction } from '../../../src/node/api/api.ts';
@@ -121,6 +122,36 @@ for (const [name, policy] of Object.entries(policies)) {
         cluster.advance(200);
         // Where one node writes all, it is by its clock alone.
         assert.equal(change('n1'), policy.strict ? '0' : '1 x');
+      }));
+
+    it('expires with all that it held, also where a clock ahead stamped that later than the time of expiry', () =>
+      withKey((cluster, _key, change) => {
+        cluster.seat('n2').clock.wallMs += 300;
+        cluster.mustWrite('n2', cluster.keyOf('n2'), 'from the future');
+        change('n1', ...names(20).map((one) => `+${one}`));
+        change('n1', '+x', '!');
+        cluster.advance(400);
+        assert.equal(change('n1'), '0');
+        assert.equal(change('n1', '+y'), '1 y');
+      }));
+
+    it('is refused while storage cannot list its parts, and is whole afterwards', (t) =>
+      withKey((cluster, key, change) => {
+        const all = names(20);
+        change('n1', ...all.map((one) => `+${one}`));
+        cluster.advance(500);
+        cluster.kill('n1');
+        cluster.restart('n1');
+        cluster.advance(500);
+        const { storage } = cluster.seat('n1');
+        const failing: typeof storage.range = (_, done) =>
+          done(new CodedError('corrupt', 'fail', 'damaged'), []);
+        const range = t.mock.method(storage, 'range', failing);
+        const call = cluster.update('n1', key, 'edit', [key]);
+        cluster.pump();
+        assert.equal(call.error?.code, 'corrupt');
+        range.mock.restore();
+        assert.equal(change('n1'), `20 ${all.join(' ')}`);
       }));
 
     it('is read at once where some of it is damaged', () =>
