@@ -237,6 +237,7 @@ class Run {
     leftovers.push(...(this.#guest?.judge() ?? []));
     const scannedAtMs = this.#cluster.present[0]!.clock.wall();
     const { scanned, counted } = this.#list();
+    this.#awaitIdle();
     leftovers.push(...this.#leftovers());
     for (const machine of this.#cluster.present) this.#cluster.crash(machine.index);
     this.#advance(10);
@@ -302,8 +303,13 @@ class Run {
 
   /** Waits until nothing is in flight any more: repairs, and writes that wait for the last replica. */
   #rest(): void {
-    const deadline = this.#schedule.now + (FINAL_TIMEOUT_MS + 200) * 1000;
     this.#advance(300);
+    this.#awaitIdle();
+  }
+
+  /** Nodes begin requests of their own at any time: only one that outlasts every deadline is left over. */
+  #awaitIdle(): void {
+    const deadline = this.#schedule.now + FINAL_TIMEOUT_MS * 1000;
     while (this.#schedule.now < deadline && this.#leftovers().length > 0) this.#advance(50);
   }
 
