@@ -142,8 +142,8 @@ Cluster shop: 3 nodes, 2 answer, N=3, epoch 1, Dure 0.1.0
   n2    up 3h 12m  alive           0        0    0  equal, 5m ago  yes
   n3    no answer  down            -        0    0  -              -
 
-Degraded: everything is served; something is missing, late, or no longer
-spare.
+Degraded: everything is served; a node or a copy is away, behind, or
+near a limit.
 
 !  n3 is down, silent for 3m 20s (n1, n2 say)
    Means: its keys are served by their other replicas, with one copy

@@ -117,7 +117,10 @@ describe('a stopped machine', () => {
       };
       const node = {
         start: (done: () => void) => done(),
+        drain: () => {},
+        figures: () => ({ requestsInFlight: 0 }),
         stop: () => {},
+        isGoodbyeHeard: true,
         tick: () => {},
         endTurn: () => write(++turns),
       };
@@ -130,16 +133,18 @@ describe('a stopped machine', () => {
     cluster.slowCpu(0, 1000);
     cluster.stop(0);
     cluster.stop(0);
-    schedule.runUntil(5000);
+    while (machine.turning && schedule.now < 500_000) schedule.runUntil(schedule.now + 10);
+    const upToLast = [...written];
+    assert.ok(upToLast.length > 0);
     cluster.slowCpu(0, 0);
     cluster.input(machine, () => {
       assert.throws(() => write(9), /closed engine/);
     });
     schedule.runUntil(1_000_000);
-    assert.deepEqual(told, [1], 'the last turn is on the disk, and the witness knows of it');
+    assert.deepEqual(told, upToLast, 'the last turn is on the disk, and the witness knows of it');
     assert.deepEqual(
       [...machine.disk.entries()].map(([, value]) => value[0]),
-      [1],
+      upToLast.slice(-1),
     );
     assert.deepEqual(cluster.faults, []);
   });
