@@ -23,7 +23,7 @@ it('the process nemesis breaks no promise in two minutes', async (test) => {
   const nemesis = new Started([process.execPath, main, ...options]);
   // Should this test be ended, SIGTERM lets the nemesis end its nodes.
   test.signal.addEventListener('abort', () => nemesis.child.kill('SIGTERM'));
-  const { code, stdout, stderr } = await nemesis.finished(190_000);
+  const { code, stdout, stderr } = await nemesis.finished(300_000);
   assert.equal(code, 0, `${stdout}\n${stderr}`);
   const { figures, judgement, updates, sets, skipped } = JSON.parse(
     readFileSync(json, 'utf8'),

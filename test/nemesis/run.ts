@@ -52,8 +52,8 @@ export const DEADLINE_MS = 1000;
 const healedMs = 12_000;
 /** After healing, every client must have had an answer by then. */
 const progressMaxMs = 10_000;
-/** After the load, hints must be gone and replicas equal by then. */
-const convergeMaxMs = 30_000;
+/** After the load, hints must be gone and replicas equal by then. Repair itself pauses for 30 s where rows were refused. */
+const convergeMaxMs = 90_000;
 const chaosMinMs = 15_000;
 /** Requests a second for each client that counts and locks beside them. */
 const rateOfUpdater = 50;

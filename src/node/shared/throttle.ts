@@ -30,6 +30,8 @@ const requestsMany = 256;
 /** Urgent comparisons, for which somebody waits, may take so many times `repairShareMax` of the time, within bounds. */
 const urgentFactor = 6;
 const [urgentMin, urgentMax] = [0.1, 0.5];
+/** Work is timed by the clock, which also counts while the process is stopped: no step of it takes so long itself. */
+const owedMaxMs = 100;
 /** What a byte costs on its way: at a rate of 1, 100 MB/s. Milliseconds. */
 const byteCostMs = 0.00001;
 /** Bytes that a fetch is taken to bring until it has brought them: else all would be sent out at once. */
@@ -40,6 +42,8 @@ export interface BudgetOptions {
   readonly perMs: number;
   /** What may be saved up, and so be spent in one go. */
   readonly savedMax: number;
+  /** What may be owed; left out, any amount. */
+  readonly owedMax?: number;
   /** The part of that rate that comes in however crowded the machine is, 0 to 1. */
   readonly shareMin: number;
 }
@@ -69,7 +73,8 @@ export class Budget {
   }
 
   spend(amount: number): void {
-    this.#left -= amount;
+    const { owedMax = Number.POSITIVE_INFINITY } = this.#options;
+    this.#left = Math.max(-owedMax, this.#left - amount);
     this.spent += amount;
   }
 
@@ -106,8 +111,8 @@ export class Throttle {
   constructor({ repairShareMax, moveBytesPerSecond, handoffBytesPerSecond }: NodeLimits) {
     const urgentMs = Math.min(urgentMax, Math.max(urgentMin, repairShareMax * urgentFactor));
     const [moved, handed] = [moveBytesPerSecond / 1000, handoffBytesPerSecond / 1000];
-    this.patient = new Budget({ perMs: repairShareMax, savedMax: 2, shareMin: 1 / 4 });
-    this.urgent = new Budget({ perMs: urgentMs, savedMax: 8, shareMin: 1 / 6 });
+    this.patient = new Budget({ perMs: repairShareMax, savedMax: 2, owedMax: owedMaxMs, shareMin: 1 / 4 });
+    this.urgent = new Budget({ perMs: urgentMs, savedMax: 8, owedMax: owedMaxMs, shareMin: 1 / 6 });
     this.moves = new Budget({ perMs: moved, savedMax: 20 * moved, shareMin });
     this.handoff = new Budget({ perMs: handed, savedMax: 100 * handed, shareMin: 1 });
   }

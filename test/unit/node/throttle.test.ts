@@ -39,6 +39,17 @@ function fetched(throttle: Throttle, ms: number, bytes: number, lateMs: number):
 }
 
 describe('background work', () => {
+  it('goes on within seconds after the process stood still for a minute in the middle of it', () => {
+    for (const urgent of [false, true]) {
+      const throttle = new Throttle(limits);
+      throttle.tick(0, 0, 0);
+      throttle.time(urgent).spend(60_000);
+      assert.equal(throttle.time(urgent).isOpen, false);
+      for (let now = 60_000; now < 63_000; now += 5) throttle.tick(now, 0, 0);
+      assert.equal(throttle.time(urgent).isOpen, true);
+    }
+  });
+
   it('takes all that it may on a machine with room', () => {
     const done = work(new Throttle(limits), 0, 10_000, 0.3);
     assert.ok(done > 2950 && done < 3050, `${done} ms in ten seconds, at 30 %`);

@@ -254,17 +254,17 @@ describe('leaves', () => {
   it('patient work waits while the token bucket is empty', () => {
     const storage = new HeldStorage();
     const pair = pairOn(storage);
-    // 100 MB at the price of 10 ms a megabyte, at a share of 5 %: twenty seconds.
+    // 10 MB at the price of 10 ms a megabyte, at a share of 5 %: two seconds.
     pair.a.throttle.tick(pair.a.nowMs, 0, 0);
-    pair.a.throttle.whenAllowed(false, 100_000_000, () => undefined);
+    pair.a.throttle.whenAllowed(false, 10_000_000, () => undefined);
     let done = false;
     const until = pair.a.nowMs + 60_000;
     pair.a.rows.refresh([{ first: slot, end: slot + 1 }], needOf(pair.a, { urgent: false, until }), () => {
       done = true;
     });
-    for (let ms = 0; ms < 15_000; ms += 5) pair.a.pass(5);
+    for (let ms = 0; ms < 1500; ms += 5) pair.a.pass(5);
     assert.equal(done, false);
-    for (let ms = 0; ms < 10_000; ms += 5) pair.a.pass(5);
+    for (let ms = 0; ms < 1000; ms += 5) pair.a.pass(5);
     assert.equal(done, true);
   });
 });
