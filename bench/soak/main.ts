@@ -6,10 +6,10 @@
  * `npx node bench/soak/main.ts [--minutes 60] [--keys 300000] [--value-bytes 1024] [--connections 64] [--chart docs/soak.svg]`
  */
 
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { Prng } from '../../src/base/prng.ts';
@@ -251,6 +251,7 @@ try {
   rmSync(directory, { recursive: true, force: true });
 }
 if (samples.length > 0) {
+  mkdirSync(dirname(flags.chart), { recursive: true });
   writeFileSync(flags.chart, picture(samples));
   process.stdout.write(`drawn in ${flags.chart}\n`);
 }
