@@ -51,8 +51,7 @@ export const PAST_WAIT_MS = 1000;
 const tickMs = 50;
 const askEveryMs = 200;
 /** A mark that changed is told this often, milliseconds, to a few members at a time. */
-const markEveryMs = 200;
-const storeEveryMs = 1000;
+const markEveryMs = 100;
 
 /** What this node knows of its own disk, for status and metrics. */
 export interface DiskLossFigures {
@@ -109,7 +108,6 @@ export class DiskLossDetector implements FamilyHandler {
   #done: ((error?: CodedError) => void) | undefined = undefined;
   #startedAt = 0;
   #tickAt = 0;
-  #storeAt = 0;
   #markAt = 0;
 
   constructor(context: NodeContext, random: Random, storage: Storage, rebuild: Rebuild) {
@@ -377,10 +375,7 @@ export class DiskLossDetector implements FamilyHandler {
     }
     if (this.#phase === 'meeting' && now >= this.#meetingUntil) this.#heardFirst();
     this.#settleIfHeard();
-    if (now >= this.#storeAt || peerRecords.isUrgent) {
-      this.#storeAt = now + storeEveryMs;
-      peerRecords.store(replica);
-    }
+    peerRecords.store(replica);
   }
 
   /** Tells those who were not told for longest how far the disk has come. */

@@ -11,7 +11,8 @@
  * that is always of an earlier start. The first release acknowledges rows before that: therefore a member is told what
  * was known when its first frame came.
  *
- * Records that changed are stored about once a second, and at once when they are new or more counters are reserved.
+ * Records that changed are stored within 50 ms, since a process that ends forgets the rest; at once when they are new or more
+ * counters are reserved.
  */
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
