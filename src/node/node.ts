@@ -209,7 +209,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       repair: this.#repair,
       orphans: this.#orphanMarks,
     });
-    this.#topologyHandler = this.#makeTopologyHandler();
+    this.#topologyHandler = this.#makeTopologyHandler(rebuild);
     this.#diskLoss.onAllLost = () => this.#topologyHandler.forgetVotes();
     this.#facts = this.#makeFacts();
     this.#handlers = [
@@ -255,9 +255,10 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     });
   }
 
-  #makeTopologyHandler(): TopologyHandler {
+  #makeTopologyHandler(rebuild: Rebuild): TopologyHandler {
     const { storage, random, turn } = this.#ports;
     return new TopologyHandler(this.#context, storage, random, {
+      coming: (topology) => rebuild.topologyComing(this.#topology, topology),
       adopt: (topology) => this.#adopt(topology),
       isSettled: () => this.#moves.isSettled,
       unheard: () => this.#diskLoss.unheard,

@@ -337,8 +337,10 @@ export class DiskLossDetector implements FamilyHandler {
    * this run of the process before it went, or all told already: then this disk is known to be the one this node had, so
    * it knows every epoch that an earlier run knew, and none of those can have met the newcomer.
    */
-  topologyChanged(_before: Topology, topology: Topology): void {
+  topologyChanged(before: Topology, topology: Topology): void {
     const { identity, readiness, links, replica } = this.#context;
+    // Again: a loss may have been found since the epoch was stored.
+    this.#rebuild.topologyComing(before, topology);
     this.#rebuild.topologyChanged(topology);
     const wasOnlyMember = this.#answers.size === 0;
     const areStrangers = this.#phase !== 'asking' && !wasOnlyMember && this.#answers.unheard === 0;

@@ -109,14 +109,36 @@ export class Rebuild {
   }
 
   /** The other replicas that reads ask, but those that are gone for good. */
-  #othersOf(partition: number): readonly NodeId[] {
-    const { topology, self } = this.#context;
+  #othersOf(partition: number, topology: Topology = this.#context.topology): readonly NodeId[] {
+    const { self } = this.#context;
     const replicas = topology.read.preferenceListOfPartition(partition);
     return replicas.filter((id) => id !== self && topology.has(id));
   }
 
   get isQuiet(): boolean {
     return this.#underway.size === 0;
+  }
+
+  /**
+   * A later epoch is about to be stored, or put in force. Partitions that it gives this node are lost ones if their copying is over:
+   * an earlier run did that, and this disk has forgotten it. While rows are missing it may have been so for any.
+   */
+  topologyComing(before: Topology, next: Topology): void {
+    const { readiness, self, wall } = this.#context;
+    const { reason, sinceWall } = readiness;
+    if (next.phase === 'copy' && reason === undefined) return;
+    const gained: number[] = [];
+    for (let partition = 0; partition < next.partitionCount; partition++) {
+      if (before.isHolder(partition, self) || !next.isHolder(partition, self)) continue;
+      if (this.#othersOf(partition, next).length > 0) gained.push(partition);
+    }
+    if (gained.length === 0) return;
+    if (reason === undefined) this.#startedAt = this.#context.now();
+    readiness.lose(reason ?? 'lost', gained, reason === undefined ? wall() : sinceWall);
+    if (reason !== 'new')
+      for (const levels of this.#levels.values())
+        for (const partition of gained) levels[partition] = READY_NONE;
+    this.#store();
   }
 
   /** Members and owners changed. */

@@ -59,6 +59,8 @@ const storeAgainMs = 500;
 
 /** What the handler needs of its node. */
 export interface TopologyNeighbours {
+  /** An epoch is stored with the batch of this turn: what must be durable with it is noted now. */
+  coming(topology: Topology): void;
   /** Puts an epoch in force here; this node may be no member of it. */
   adopt(topology: Topology): void;
   /** Whether this node has done, durably, all that the epoch in force asks of it. */
@@ -365,6 +367,7 @@ export class TopologyHandler implements FamilyHandler {
       } else coming.storeAgainAt = now + storeAgainMs;
       this.#neighbours.wake();
     };
+    this.#neighbours.coming(coming.topology);
     this.#context.replica.note(topologyKey, topologyNote(coming.value), { stored }, true);
   }
 
