@@ -19,7 +19,7 @@
  */
 
 import { type ByteString, byteString } from '../base/bytes.ts';
-import type { KeyWords } from './key-words.ts';
+import type { KeyWords } from '../base/key-words.ts';
 import { ROW_AT, ROW_SLAB, ROW_WORDS, type RowTable } from './row-table.ts';
 
 export const slabBytes = 262_144;

@@ -1,7 +1,7 @@
 /**
  * The memory engine: a store, or with a bound and an eviction policy, a cache.
  *
- * Rows lie in slabs (`byte-arena.ts`), each under a number; an index (`row-index.ts`) leads from the hash of a key to
+ * Rows lie in slabs (`byte-arena.ts`), each under a number; an index (`src/base/row-index.ts`) leads from the hash of a key to
  * the number, and a table (`row-table.ts`) from the number to the place. A `get` at random among many rows waits for
  * memory more than it computes, and this way it waits for three cache lines, one after the other: index, table, row.
  * Nothing of it is an object of the heap.
@@ -17,6 +17,8 @@
 import { assert } from '../base/assert.ts';
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
+import { KeyWords } from '../base/key-words.ts';
+import { RowIndex } from '../base/row-index.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Random } from '../ports/random.ts';
 import type {
@@ -30,8 +32,6 @@ import type {
 } from '../ports/storage.ts';
 import { ByteArena } from './byte-arena.ts';
 import { type EvictionPolicy, Evictor, tickMs } from './eviction.ts';
-import { KeyWords } from './key-words.ts';
-import { RowIndex } from './row-index.ts';
 import { RowTable } from './row-table.ts';
 
 export interface MemoryStorageOptions {

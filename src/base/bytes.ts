@@ -57,6 +57,12 @@ export function bytesOf(text: ByteString): Uint8Array {
   return bytes;
 }
 
+/** Whether the chars of a byte string stand in `bytes` from `at` on. */
+export function isTextAt(bytes: Uint8Array, at: number, text: ByteString): boolean {
+  for (let i = 0; i < text.length; i++) if (bytes[at + i] !== text.charCodeAt(i)) return false;
+  return true;
+}
+
 const utf8Encoder = new TextEncoder();
 const utf8Decoder = new TextDecoder();
 
@@ -339,9 +345,7 @@ export class ByteReader {
   isText(text: ByteString): boolean {
     const length = this.u16();
     const at = this.need(length);
-    if (length !== text.length) return false;
-    for (let i = 0; i < length; i++) if (this.bytes[at + i] !== text.charCodeAt(i)) return false;
-    return true;
+    return length === text.length && isTextAt(this.bytes, at, text);
   }
 
   skip(count: number): void {

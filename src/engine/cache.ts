@@ -14,6 +14,32 @@ export function cacheBaseOfFile(): number {
   return ++filesOpened * 2 ** 26;
 }
 
+/**
+ * Hashes of what was asked for lately: each takes the place of an earlier one. To keep something costs as much as to read it once more
+ * from the memory of the system, so it is for nothing if many things are asked for at random: only what is asked for again is kept.
+ */
+export class AskedLately {
+  readonly #hashes: Int32Array;
+
+  /** @param count how many are remembered, about */
+  constructor(count: number) {
+    this.#hashes = new Int32Array(2 ** Math.floor(Math.log2(1 + count)));
+  }
+
+  /** Whether it was asked for lately; from now on it was. @param hash of 32 bits */
+  isAgain(hash: number): boolean {
+    const at = hash & (this.#hashes.length - 1);
+    if (this.#hashes[at] === (hash | 0)) return true;
+    this.#hashes[at] = hash;
+    return false;
+  }
+
+  forget(hash: number): void {
+    const at = hash & (this.#hashes.length - 1);
+    if (this.#hashes[at] === (hash | 0)) this.#hashes[at] = 0;
+  }
+}
+
 interface Kept<V> {
   readonly value: V;
   readonly bytes: number;
@@ -21,8 +47,7 @@ interface Kept<V> {
 
 export class Cache<K, V> {
   readonly #halfMax: number;
-  /** Hashes of what was asked for lately: each takes the place of an earlier one. */
-  readonly #asked: Uint32Array;
+  readonly asked: AskedLately;
   #young = new Map<K, Kept<V>>();
   #old = new Map<K, Kept<V>>();
   #youngBytes = 0;
@@ -31,7 +56,7 @@ export class Cache<K, V> {
   /** @param bytesEach of what is put in, about */
   constructor(bytesMax: number, bytesEach: number) {
     this.#halfMax = bytesMax / 2;
-    this.#asked = new Uint32Array(2 ** Math.floor(Math.log2(1 + bytesMax / bytesEach)));
+    this.asked = new AskedLately(bytesMax / bytesEach);
   }
 
   get bytes(): number {
@@ -46,18 +71,6 @@ export class Cache<K, V> {
     this.delete(key);
     this.#add(key, old);
     return old.value;
-  }
-
-  /**
-   * Whether something that is not here was asked for lately; from now on it was. To keep it costs as much as to read it once more from the
-   * memory of the system, so it is for nothing if many things are asked for at random.
-   * @param hash of 32 bits
-   */
-  isAskedAgain(hash: number): boolean {
-    const at = hash % this.#asked.length;
-    if (this.#asked[at] === hash) return true;
-    this.#asked[at] = hash;
-    return false;
   }
 
   /** @param bytes what the value takes in memory; one that takes an eighth of the cache or more is not kept */

@@ -96,7 +96,7 @@ export function* clean(tree: Tree, victims: readonly ValueFile[], tableBytes: nu
     const group = rows.rowsOf(prefix);
     const keys = group.map((row) => rows.keyOf(row));
     const order = group.map((_, i) => i);
-    sortRows(order, keys);
+    sortRows(order, (one, other) => keys[one]! < keys[other]!);
     let cost = group.length;
     for (const i of order) {
       const lying = group[i]!;

@@ -1,14 +1,16 @@
 /**
- * The rows of one commit log that are not in a key table yet, newest version of each. Values are not copied: they lie in the
+ * The rows of one commit log that are not in a key table yet, newest version of each. Keys and values are not copied: they lie in the
  * memory from which the log was written. That memory is never used again, so views of it stay true.
  *
- * A Map finds a row by its key. For the order, rows are gathered by the first two bytes of their keys, and sorted there only when
+ * An index of hashes finds a row by its key. For the order, rows are gathered by the first two bytes of their keys, and sorted there only when
  * somebody goes through them: writes do not pay for it.
  */
 
-import type { ByteString } from '../base/bytes.ts';
+import { type ByteString, byteString, isTextAt } from '../base/bytes.ts';
+import type { KeyWords } from '../base/key-words.ts';
+import { RowIndex } from '../base/row-index.ts';
 import type { Cursor, Direction } from './cursor.ts';
-import { sortRows } from './ordered-keys.ts';
+import { type IsBefore, sortRows } from './ordered-keys.ts';
 import { PackedRows } from './packed-rows.ts';
 import { prefixOf } from './prefix.ts';
 
@@ -21,7 +23,7 @@ export interface LogMemory {
 
 /** Fields of a row, the first four in the order in which they are filled; see `PackedRows`. */
 const MEMORY = 1;
-/** Where the value lies in its memory. */
+/** Where the value lies in its memory; the key lies right before it. */
 const AT = 2;
 /** Length of the value plus one, or 0: the key is deleted. */
 const LENGTH = 3;
@@ -29,6 +31,7 @@ const LENGTH = 3;
 const CRC = 4;
 /** What the row adds to the count of rows, plus two, once it is known what was there before; else 0. */
 const COUNTED = 5;
+const KEY_LENGTH = 6;
 
 /** Rows of a prefix that were sorted, from the first row up to below `end`. */
 interface Sorted {
@@ -45,36 +48,61 @@ export class Memtable {
   readonly counts: Map<number, number> = new Map();
   /** Rows of which it is not known. */
   uncounted = 0;
-  readonly #index: Map<ByteString, number> = new Map();
-  readonly #keys: ByteString[] = [];
-  readonly #rows: PackedRows = new PackedRows(5);
+  readonly #keys: KeyWords;
+  /** Holds the numbers of rows plus one. */
+  readonly #index: RowIndex = new RowIndex();
+  readonly #rows: PackedRows = new PackedRows(6);
   readonly #memories: LogMemory[] = [];
   readonly #sorted: Map<number, Sorted> = new Map();
 
   /** @param log number of the log the rows are in */
-  constructor(log: number) {
+  constructor(log: number, keys: KeyWords) {
     this.log = log;
+    this.#keys = keys;
   }
 
   /** How many rows there are; they are numbered from 0 on. */
   get size(): number {
-    return this.#keys.length;
+    return this.#rows.size;
   }
 
   /** The row of a key. */
   find(key: ByteString): number | undefined {
-    return this.#index.get(key);
+    const hash = this.#keys.hashOf(key);
+    const index = this.#index;
+    for (let found = index.find(hash); found !== 0; found = index.find(hash, found)) {
+      const row = found - 1;
+      if (this.#rows.get(row, KEY_LENGTH) !== key.length) continue;
+      if (isTextAt(this.#bytesOf(row), this.#rows.get(row, AT) - key.length, key)) return row;
+    }
+    return undefined;
   }
 
   keyOf(row: number): ByteString {
-    return this.#keys[row]!;
+    const end = this.#rows.get(row, AT);
+    return byteString(this.#bytesOf(row), end - this.#rows.get(row, KEY_LENGTH), end);
   }
+
+  #bytesOf(row: number): Uint8Array {
+    return this.#memories[this.#rows.get(row, MEMORY)]!.bytes;
+  }
+
+  /** Whether the key of a row comes before that of another. */
+  readonly #isBefore: IsBefore = (one, other) => {
+    const rows = this.#rows;
+    const [a, b] = [this.#bytesOf(one), this.#bytesOf(other)];
+    const [aEnd, bEnd] = [rows.get(one, AT), rows.get(other, AT)];
+    let i = aEnd - rows.get(one, KEY_LENGTH);
+    let j = bEnd - rows.get(other, KEY_LENGTH);
+    for (; i < aEnd && j < bEnd; i++, j++) if (a[i] !== b[j]) return a[i]! < b[j]!;
+    return j < bEnd;
+  };
 
   /** Undefined if the key is deleted. */
   valueOf(row: number): Uint8Array | undefined {
     const length = this.#rows.get(row, LENGTH) - 1;
     if (length < 0) return undefined;
-    const { bytes } = this.#memories[this.#rows.get(row, MEMORY)]!;
+    const bytes = this.#bytesOf(row);
     return new Uint8Array(bytes.buffer, bytes.byteOffset + this.#rows.get(row, AT), length);
   }
 
@@ -98,11 +126,11 @@ export class Memtable {
    */
   put(key: ByteString, memory: LogMemory, at: number, length: number, crc: number): void {
     const rows = this.#rows;
-    let row = this.#index.get(key);
+    let row = this.find(key);
     if (row === undefined) {
       row = rows.add(prefixOf(key));
-      this.#index.set(key, row);
-      this.#keys.push(key);
+      rows.set(row, KEY_LENGTH, key.length);
+      this.#index.insert(this.#keys.hashOf(key), row + 1);
       this.uncounted++;
     } else {
       const counted = rows.get(row, COUNTED);
@@ -138,9 +166,8 @@ export class Memtable {
     const sorted = this.#sorted.get(prefix);
     const added = this.#rows.rowsOf(prefix, sorted?.end);
     if (added.length === 0) return sorted?.rows ?? [];
-    const keys = this.#keys;
-    sortRows(added, keys);
-    const rows = sorted === undefined ? added : merged(keys, sorted.rows, added);
+    sortRows(added, this.#isBefore);
+    const rows = sorted === undefined ? added : merged(sorted.rows, added, this.#isBefore);
     if (rows.length >= sortedMin) this.#sorted.set(prefix, { rows, end: this.size });
     return rows;
   }
@@ -153,10 +180,10 @@ export class Memtable {
 }
 
 /** Two ordered lists, which share no key, as one. */
-function merged(keys: readonly ByteString[], a: readonly number[], b: readonly number[]): number[] {
+function merged(a: readonly number[], b: readonly number[], isBefore: IsBefore): number[] {
   const out: number[] = [];
   for (let i = 0, j = 0; i < a.length || j < b.length; ) {
-    out.push(j === b.length || (i < a.length && keys[a[i]!]! < keys[b[j]!]!) ? a[i++]! : b[j++]!);
+    out.push(j === b.length || (i < a.length && isBefore(a[i]!, b[j]!)) ? a[i++]! : b[j++]!);
   }
   return out;
 }

@@ -23,17 +23,19 @@ export function countUpTo(keys: readonly ByteString[], key: ByteString): number 
 /** `Array.sort` copies what it sorts, and calls back for each comparison: up to so many are sorted by insertion. */
 const fewRows = 24;
 
-/** Sorts rows in place by their keys, which are in `keys` under the numbers of the rows. */
-export function sortRows(rows: number[], keys: readonly ByteString[]): void {
+/** Whether the key of a row comes before that of another. */
+export type IsBefore = (one: number, other: number) => boolean;
+
+/** Sorts rows in place by their keys. */
+export function sortRows(rows: number[], isBefore: IsBefore): void {
   if (rows.length > fewRows) {
-    rows.sort((a, b) => (keys[a]! < keys[b]! ? -1 : 1));
+    rows.sort((a, b) => (isBefore(a, b) ? -1 : 1));
     return;
   }
   for (let i = 1; i < rows.length; i++) {
     const row = rows[i]!;
-    const key = keys[row]!;
     let at = i;
-    for (; at > 0 && key < keys[rows[at - 1]!]!; at--) rows[at] = rows[at - 1]!;
+    for (; at > 0 && isBefore(row, rows[at - 1]!); at--) rows[at] = rows[at - 1]!;
     rows[at] = row;
   }
 }

@@ -14,8 +14,8 @@ export class PackedRows {
   readonly prefixes: PrefixSet = new PrefixSet();
   readonly #width: number;
   readonly #pages: Uint32Array[] = [];
-  /** The last row of each prefix. Each row names the one before it, plus one, in its first word. */
-  readonly #last: Map<number, number> = new Map();
+  /** The last row of each prefix plus one, by its first byte and its second. Each row names the one before it so, in its first word. */
+  readonly #last: (Uint32Array | undefined)[] = new Array(256).fill(undefined);
 
   /** @param fields of each row */
   constructor(fields: number) {
@@ -26,10 +26,12 @@ export class PackedRows {
   add(prefix: number): number {
     const row = this.size++;
     if ((row & pageMask) === 0) this.#pages.push(new Uint32Array(this.#width << pageBits));
-    const before = this.#last.get(prefix);
-    if (before === undefined) this.prefixes.add(prefix);
-    else this.#pages[row >>> pageBits]![(row & pageMask) * this.#width] = before + 1;
-    this.#last.set(prefix, row);
+    this.#last[prefix >>> 8] ??= new Uint32Array(256);
+    const last = this.#last[prefix >>> 8]!;
+    const before = last[prefix & 0xff]!;
+    if (before === 0) this.prefixes.add(prefix);
+    else this.#pages[row >>> pageBits]![(row & pageMask) * this.#width] = before;
+    last[prefix & 0xff] = row + 1;
     return row;
   }
 
@@ -55,7 +57,8 @@ export class PackedRows {
   /** The rows of a prefix from row number `from` on, the last first. */
   rowsOf(prefix: number, from = 0): number[] {
     const rows: number[] = [];
-    for (let row = this.#last.get(prefix) ?? -1; row >= from; row = this.get(row, 0) - 1) rows.push(row);
+    const last = this.#last[prefix >>> 8]?.[prefix & 0xff] ?? 0;
+    for (let row = last - 1; row >= from; row = this.get(row, 0) - 1) rows.push(row);
     return rows;
   }
 }

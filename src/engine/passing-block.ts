@@ -23,7 +23,7 @@ export class PassingBlock {
 
   /** Whether a block goes here, and not to the cache. */
   takes(name: number): boolean {
-    return this.#cache?.isAskedAgain(Math.imul(name, 0x9e3779b1) >>> 0) !== true;
+    return this.#cache?.asked.isAgain(Math.imul(name, 0x9e3779b1)) !== true;
   }
 
   /** Memory for the next block; the one before is gone. */

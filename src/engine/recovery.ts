@@ -8,6 +8,7 @@
 import { byteString } from '../base/bytes.ts';
 import { crc32 } from '../base/crc32.ts';
 import { CodedError } from '../base/errors.ts';
+import { KeyWords } from '../base/key-words.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import type { Random } from '../ports/random.ts';
 import { DurableNumber } from './durable-number.ts';
@@ -139,9 +140,10 @@ export interface LogsRead {
 }
 
 /** Reads the logs that were not flushed, from `end` on. */
-export function readLogs(
+function readLogs(
   disk: Disk,
   store: number,
+  keys: KeyWords,
   numbers: readonly number[],
   end: LogEnd,
   losses: string[],
@@ -158,7 +160,7 @@ export function readLogs(
     }
     const next = files[i + 1]?.head?.before;
     const bytes = next?.log === log ? next.bytes : undefined;
-    const read = readLog(file, store, log, bytes ?? file.size);
+    const read = readLog(file, store, new Memtable(log, keys), bytes ?? file.size);
     const first = head?.commit ?? last.commit + 1;
     const isShort = bytes !== undefined && read.end.bytes < bytes;
     if (read.isMissing || isShort || (read.first ?? first) !== first) {
@@ -178,10 +180,10 @@ export function readLogs(
 function readLog(
   file: DiskFile,
   store: number,
-  log: number,
+  memtable: Memtable,
   limit: number,
 ): { memtable: Memtable; end: LogEnd; first: number | undefined; isMissing: boolean } {
-  const memtable = new Memtable(log);
+  const { log } = memtable;
   const walk = new FrameWalk(file, saltOf(store, log), LOG_BEGIN, limit);
   let end: LogEnd = { log, bytes: LOG_BEGIN, commit: 0 };
   let first: number | undefined;
@@ -202,6 +204,8 @@ function readLog(
 }
 
 export interface StoreOpened extends LogsRead {
+  /** Hashes keys for what is in memory. */
+  readonly keys: KeyWords;
   readonly tree: Tree;
   readonly durable: DurableNumber;
   readonly fileNumber: () => number;
@@ -226,7 +230,8 @@ export function openStore(
   const fileNumber = (): number => nextNumber++;
   const tree = new Tree({ ...options, disk, store, manifests, fileNumber }, manifests.found, losses);
   const flushed = { log: tree.state.logFlushed, bytes: 0, commit: tree.state.commitFlushed };
-  const read = readLogs(disk, store, found.logs, flushed, losses);
+  const keys = new KeyWords(random.u32(), random.u32());
+  const read = readLogs(disk, store, keys, found.logs, flushed, losses);
   const { commit } = read.end;
   const promised = durable.found?.commit ?? 0;
   const isKnown = tree.gone[0] === commit + 1 && tree.gone[1] >= promised;
@@ -241,6 +246,7 @@ export function openStore(
   for (const words of losses) tree.addLoss(words);
   return {
     ...read,
+    keys,
     tree,
     durable,
     fileNumber,

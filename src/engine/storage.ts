@@ -8,6 +8,7 @@
 import { assert } from '../base/assert.ts';
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
+import type { KeyWords } from '../base/key-words.ts';
 import { Slab } from '../base/slab.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import type { Log } from '../ports/log.ts';
@@ -21,7 +22,6 @@ import type {
   StorageFigures,
   StorageWrite,
 } from '../ports/storage.ts';
-import { Cache } from './cache.ts';
 import { clean } from './clean.ts';
 import { CommitLog } from './commit-log.ts';
 import type { Direction } from './cursor.ts';
@@ -34,6 +34,7 @@ import { Pace } from './pace.ts';
 import { largeLogs, mergeBegun, nextMerge, runsMax, spaceTargets, victimsOf } from './policy.ts';
 import { readEntries } from './reader.ts';
 import { type LogInMemory, openStore } from './recovery.ts';
+import { RowCache } from './row-cache.ts';
 import { countRows, settleCounts } from './row-count.ts';
 import type { Tree } from './tree.ts';
 import type { Compression } from './value-file.ts';
@@ -88,7 +89,8 @@ export class EngineStorage implements Storage {
   readonly #log: CommitLog;
   readonly #jobs: JobRunner;
   /** Rows read from the tree lately. */
-  readonly #rows: Cache<ByteString, Uint8Array>;
+  readonly #rows: RowCache;
+  readonly #keys: KeyWords;
   readonly #slab: Slab = new Slab();
   /** Logs that are not flushed, newest first. */
   #logs: LogInMemory[];
@@ -131,7 +133,6 @@ export class EngineStorage implements Storage {
     this.#logBytes = options.logBytes ?? 32 * mebibyte;
     this.#queueBytesMax = options.queueBytesMax ?? 64 * mebibyte;
     this.#isCounted = options.isCounted ?? (() => true);
-    this.#rows = new Cache(rowCacheBytes, 1024);
     this.#jobs = new JobRunner(
       () => this.#nextJob(),
       (error) => this.#jobFailed(error),
@@ -144,6 +145,8 @@ export class EngineStorage implements Storage {
       largeBytes: options.largeBytes ?? largeLogs * this.#logBytes,
       onLoss: () => this.#lossFound(),
     });
+    this.#keys = found.keys;
+    this.#rows = new RowCache(rowCacheBytes, found.keys);
     this.#tree = found.tree;
     this.#tidy = found.tidy;
     this.#logs = [...found.logs].reverse();
@@ -194,17 +197,13 @@ export class EngineStorage implements Storage {
       if (row !== undefined) return memtable.valueOf(row);
     }
     const reads = this.#tree.fileReads;
-    const hash = this.#tree.hashOf(key);
-    const row = this.#undamaged(() => this.#tree.find(key, hash));
+    const row = this.#undamaged(() => this.#tree.find(key));
     let value: Uint8Array | undefined;
     if (row?.isDeleted === false) value = isHeadEnough ? row.valueBeside : this.#tree.valueOf(row, true);
     if (this.#tree.fileReads > reads) this.#getsFromFiles++;
     if (value === undefined || isHeadEnough) return value;
-    // The memory that it was read to is used again. What is kept must not hold back a slab.
-    if (!this.#rows.isAskedAgain(hash)) return this.#slab.copy(value);
-    const own = value.slice();
-    this.#rows.put(key, own, key.length + own.length);
-    return own;
+    // The memory that it was read to is used again.
+    return this.#rows.offer(key, value) ?? this.#slab.copy(value);
   }
 
   write(batch: readonly StorageWrite[], durability: Durability, done: Done): void {
@@ -329,7 +328,7 @@ export class EngineStorage implements Storage {
 
   #logBegun(log: number, file: DiskFile, before: LogEnd): void {
     if (this.#current !== undefined) this.#current.end = before;
-    this.#current = { memtable: new Memtable(log), file, end: before };
+    this.#current = { memtable: new Memtable(log, this.#keys), file, end: before };
     this.#logs.unshift(this.#current);
     this.#hold();
     this.#wake();

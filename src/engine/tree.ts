@@ -176,7 +176,8 @@ export class Tree implements TableHost {
   }
 
   /** The newest row of a key, which may say that it is deleted. It is good until the next question. */
-  find(key: ByteString, hash: number = this.hashOf(key)): TableRow | undefined {
+  find(key: ByteString): TableRow | undefined {
+    const hash = this.hashOf(key);
     for (const run of this.state.runs) {
       const row = run.find(key, hash, this.#keys);
       if (row !== undefined) return row;

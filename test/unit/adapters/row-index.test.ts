@@ -3,11 +3,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { KeyWords } from '../../../src/adapters/key-words.ts';
-import { RowIndex } from '../../../src/adapters/row-index.ts';
 import { ROW_WORDS, RowTable } from '../../../src/adapters/row-table.ts';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
+import { KeyWords } from '../../../src/base/key-words.ts';
 import { Prng } from '../../../src/base/prng.ts';
+import { RowIndex } from '../../../src/base/row-index.ts';
 
 /** All rows the index has under a hash, in the order it gives them. */
 function rowsOf(index: RowIndex, hash: number): number[] {

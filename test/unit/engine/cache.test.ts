@@ -2,18 +2,18 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Cache } from '../../../src/engine/cache.ts';
+import { AskedLately } from '../../../src/engine/cache.ts';
 import { EngineWorld } from './engine-world.ts';
 
 test('what is asked for again soon is known, and what was asked for long ago is not', () => {
-  const cache = new Cache(64 * 1024, 1024);
+  const asked = new AskedLately(64);
   const hashes = Array.from({ length: 1000 }, (_, i) => Math.imul(i + 1, 0x9e3779b1) >>> 0);
   assert.deepEqual(
-    hashes.slice(0, 20).map((hash) => [cache.isAskedAgain(hash), cache.isAskedAgain(hash)]),
+    hashes.slice(0, 20).map((hash) => [asked.isAgain(hash), asked.isAgain(hash)]),
     Array.from({ length: 20 }, () => [false, true]),
   );
-  for (const hash of hashes) cache.isAskedAgain(hash);
-  assert.equal(cache.isAskedAgain(hashes[0]!), false);
+  for (const hash of hashes) asked.isAgain(hash);
+  assert.equal(asked.isAgain(hashes[0]!), false);
 });
 
 test('a row is read from files until it was asked for twice', () => {

@@ -13,7 +13,7 @@
  * The index knows no keys: rows whose hashes are equal are told apart by who asks.
  */
 
-import { assert } from '../base/assert.ts';
+import { assert } from './assert.ts';
 
 const bucketsInitial = 64;
 /** Longer probes cost more than the memory is worth: 2.5 buckets a miss at this load, 1.8 a hit. */

@@ -9,7 +9,7 @@
  * collide, whatever the seed, are easy to make.
  */
 
-import type { ByteString } from '../base/bytes.ts';
+import type { ByteString } from './bytes.ts';
 
 export class KeyWords {
   /** The chars, the first in the lowest byte of the first word; the last word is filled up with zeros. */
@@ -20,6 +20,7 @@ export class KeyWords {
   length = 0;
   /** A signed 32-bit integer. */
   hash = 0;
+  #key: ByteString | undefined = undefined;
   readonly #seed0: number;
   readonly #seed1: number;
 
@@ -29,8 +30,15 @@ export class KeyWords {
     this.#seed1 = seed1 | 0;
   }
 
+  /** The hash of a key; who asks for the same one several times in a row has it read once. */
+  hashOf(key: ByteString): number {
+    if (key !== this.#key) this.read(key);
+    return this.hash;
+  }
+
   /** Reads a key in place of the one before. */
   read(key: ByteString): void {
+    this.#key = key;
     const length = key.length;
     const full = length >>> 2;
     const count = (length + 3) >>> 2;
@@ -49,11 +57,11 @@ export class KeyWords {
     if (count > full) words[full] = tail;
     this.length = length;
     this.count = count;
-    this.hash = this.#hashOf(words, full, tail | (length << 24));
+    this.hash = this.#mixed(words, full, tail | (length << 24));
   }
 
   /** One round a word; then, after the word `last`, three more to mix. */
-  #hashOf(words: Int32Array, full: number, last: number): number {
+  #mixed(words: Int32Array, full: number, last: number): number {
     let v0 = this.#seed0;
     let v1 = this.#seed1;
     let v2 = 0x6c796765 ^ v0;

@@ -1,0 +1,146 @@
+/**
+ * Rows that were read from the tree lately, in two generations as in `cache.ts`. Keys and values lie in pages of bytes, found by an index of
+ * their hashes: an object for each row would cost a reader several misses of the processor's cache, and the garbage collector a look at it.
+ *
+ * A page is never written over, so views of it stay true. What is deleted takes its room until its generation is forgotten.
+ */
+
+import { type ByteString, isTextAt, readU32, writeU32 } from '../base/bytes.ts';
+import type { KeyWords } from '../base/key-words.ts';
+import { RowIndex } from '../base/row-index.ts';
+import { AskedLately } from './cache.ts';
+
+/** An entry is the length of its key and that of its value, then both. It begins at a multiple of 8. */
+const headBytes = 8;
+const pageBytesMax = 256 * 1024;
+/** The number of an entry is its page, from 1, and in so many bits its place there. */
+const placeBits = 15;
+const pagesMax = 2 ** (31 - placeBits) - 1;
+
+class Generation {
+  readonly #index: RowIndex = new RowIndex();
+  readonly #pages: Uint8Array[] = [];
+  readonly #pageBytes: number;
+  #pagesBytes = 0;
+  /** Of the last page. */
+  #used = 0;
+
+  constructor(pageBytes: number) {
+    this.#pageBytes = pageBytes;
+  }
+
+  get bytes(): number {
+    return this.#pages.length === 0 ? 0 : this.#pagesBytes + this.#index.bytes;
+  }
+
+  get hasAllPages(): boolean {
+    return this.#pages.length === pagesMax;
+  }
+
+  /** The entry of a key; 0 if there is none. */
+  find(key: ByteString, hash: number): number {
+    const index = this.#index;
+    for (let entry = index.find(hash); entry !== 0; entry = index.find(hash, entry)) {
+      const page = this.#pageOf(entry);
+      const at = placeOf(entry);
+      if (readU32(page, at) === key.length && isTextAt(page, at + headBytes, key)) return entry;
+    }
+    return 0;
+  }
+
+  valueOf(entry: number): Uint8Array {
+    const page = this.#pageOf(entry);
+    const at = placeOf(entry);
+    return new Uint8Array(page.buffer, at + headBytes + readU32(page, at), readU32(page, at + 4));
+  }
+
+  /** @returns the new entry of a key that has none */
+  add(key: ByteString, hash: number, value: Uint8Array): number {
+    const bytes = (headBytes + key.length + value.length + 7) & ~7;
+    let page = this.#pages.at(-1);
+    if (page === undefined || this.#used + bytes > page.length) {
+      page = new Uint8Array(Math.max(this.#pageBytes, bytes));
+      this.#pages.push(page);
+      this.#pagesBytes += page.length;
+      this.#used = 0;
+    }
+    const at = this.#used;
+    this.#used += bytes;
+    writeU32(page, at, key.length);
+    writeU32(page, at + 4, value.length);
+    for (let i = 0; i < key.length; i++) page[at + headBytes + i] = key.charCodeAt(i);
+    page.set(value, at + headBytes + key.length);
+    const entry = (this.#pages.length << placeBits) | (at >>> 3);
+    this.#index.insert(hash, entry);
+    return entry;
+  }
+
+  delete(key: ByteString, hash: number): void {
+    const entry = this.find(key, hash);
+    if (entry !== 0) this.#index.remove(hash, entry);
+  }
+
+  #pageOf(entry: number): Uint8Array {
+    return this.#pages[(entry >>> placeBits) - 1]!;
+  }
+}
+
+function placeOf(entry: number): number {
+  return (entry & ((1 << placeBits) - 1)) << 3;
+}
+
+export class RowCache {
+  readonly #keys: KeyWords;
+  readonly #halfMax: number;
+  readonly #pageBytes: number;
+  readonly #asked: AskedLately;
+  #young: Generation;
+  #old: Generation;
+
+  constructor(bytesMax: number, keys: KeyWords) {
+    this.#keys = keys;
+    this.#halfMax = bytesMax / 2;
+    this.#pageBytes = Math.min(pageBytesMax, Math.ceil(bytesMax / 16));
+    this.#asked = new AskedLately(bytesMax / 1024);
+    this.#young = new Generation(this.#pageBytes);
+    this.#old = new Generation(this.#pageBytes);
+  }
+
+  get bytes(): number {
+    return this.#young.bytes + this.#old.bytes;
+  }
+
+  get(key: ByteString): Uint8Array | undefined {
+    const hash = this.#keys.hashOf(key);
+    const young = this.#young.find(key, hash);
+    if (young !== 0) return this.#young.valueOf(young);
+    const old = this.#old.find(key, hash);
+    return old === 0 ? undefined : this.#add(key, hash, this.#old.valueOf(old));
+  }
+
+  /**
+   * Keeps a copy of a row that is not here, if it was asked for lately and takes less than an eighth of the cache.
+   * @returns the copy
+   */
+  offer(key: ByteString, value: Uint8Array): Uint8Array | undefined {
+    const hash = this.#keys.hashOf(key);
+    if (!this.#asked.isAgain(hash) || key.length + value.length >= this.#halfMax / 4) return undefined;
+    return this.#add(key, hash, value);
+  }
+
+  /** The key was written. That it was read before does not count: who reads only to write would fill the cache for nothing. */
+  delete(key: ByteString): void {
+    const hash = this.#keys.hashOf(key);
+    this.#asked.forget(hash);
+    this.#young.delete(key, hash);
+    this.#old.delete(key, hash);
+  }
+
+  #add(key: ByteString, hash: number, value: Uint8Array): Uint8Array {
+    if (this.#young.bytes >= this.#halfMax || this.#young.hasAllPages) {
+      this.#old = this.#young;
+      this.#young = new Generation(this.#pageBytes);
+    }
+    return this.#young.valueOf(this.#young.add(key, hash, value));
+  }
+}
