@@ -1,13 +1,14 @@
 /**
  * The state of a quorum write, as a value: who was sent the row, who holds it, who stands in for whom, and with that
- * the count of the core. When another epoch comes into force a new one is made from the old one:
+ * the bits of the core. When another epoch comes into force a new one is made from the old one:
  * that somebody holds the row is true under any epoch.
  */
 
 import type { NodeId } from '../ports/transport.ts';
+import { bitOf } from './owner-bits.ts';
 import type { Plan } from './plan.ts';
 import type { WriteState } from './write-core.ts';
-import { SecondList, WriteCore } from './write-core.ts';
+import { WriteCore } from './write-core.ts';
 
 export class AcknowledgementTracker extends WriteCore {
   readonly plan: Plan;
@@ -29,13 +30,13 @@ export class AcknowledgementTracker extends WriteCore {
    * @param neededOther the same of the second list, if there is one
    */
   constructor(plan: Plan, needed: number, neededOther: number) {
-    super(needed, plan.replicas.length, plan.otherMask === 0 ? undefined : new SecondList(plan, neededOther));
+    super(plan, needed, neededOther);
     this.plan = plan;
   }
 
-  /** For which target something counts: looked for only while there are two lists. */
-  at(target: NodeId): number {
-    return this.second === undefined ? 0 : this.plan.targets.indexOf(target);
+  /** The bit of the owner that somebody answers for. */
+  bitOf(peer: NodeId): number {
+    return bitOf(this.plan, this.targetOf(peer));
   }
 
   /** The row went to an owner, or to a stand-in entered before. */
@@ -57,36 +58,29 @@ export class AcknowledgementTracker extends WriteCore {
 
   /** Somebody else than this node holds the row. */
   storedBy(peer: NodeId): WriteState {
-    const at = this.plan.targets.indexOf(peer);
-    if (at >= 0) {
-      this.#storedBits |= 1 << at;
-      return this.acknowledge(at);
-    }
-    return this.storedByStandIn(peer);
+    const bit = bitOf(this.plan, peer);
+    if (bit === 0) return this.storedByStandIn(peer);
+    this.#storedBits |= bit;
+    return this.acknowledge(bit);
   }
 
   /** A stand-in, this node perhaps, keeps the row. One that stands in for nobody counts for nobody. */
   storedByStandIn(peer: NodeId): WriteState {
-    const target = this.#standIns?.get(peer);
-    if (target === undefined) return this.state;
+    if (!this.isStandIn(peer)) return this.state;
     this.#standInsStored ??= [];
     this.#standInsStored.push(peer);
-    return this.acknowledge(this.at(target));
+    return this.acknowledge(this.bitOf(peer));
   }
 
   /** Somebody was started anew: takes back what it said, and waits for it again. False if it said nothing. */
   reborn(peer: NodeId): boolean {
-    const at = this.plan.targets.indexOf(peer);
-    if (at >= 0) {
-      if (!this.holds(peer)) return false;
-      this.#storedBits &= ~(1 << at);
-      this.retract(at);
-    } else {
+    if (this.holds(peer)) this.#storedBits &= ~bitOf(this.plan, peer);
+    else {
       const among = this.#standInsStored?.indexOf(peer) ?? -1;
       if (among < 0) return false;
       this.#standInsStored!.splice(among, 1);
-      this.retract(this.at(this.targetOf(peer)));
     }
+    this.retract(this.bitOf(peer));
     this.#waiting.push(peer);
     this.#again ??= [];
     this.#again.push(peer);
@@ -103,8 +97,7 @@ export class AcknowledgementTracker extends WriteCore {
 
   /** Whether an owner but this node answered that it holds the row. */
   holds(peer: NodeId): boolean {
-    const at = this.plan.targets.indexOf(peer);
-    return at >= 0 && (this.#storedBits & (1 << at)) !== 0;
+    return (this.#storedBits & bitOf(this.plan, peer)) !== 0;
   }
 
   /** Whom somebody answers for: itself, or whom it stands in for. */
@@ -126,9 +119,8 @@ export class AcknowledgementTracker extends WriteCore {
     return undefined;
   }
 
-  /** Somebody is asked to keep the row for an owner. Before the loss of that owner. */
+  /** Somebody is asked to keep the row for an owner, whose bit is not lost while that is so. */
   standsIn(peer: NodeId, target: NodeId): void {
-    this.ask(this.at(target));
     this.#standIns ??= new Map();
     this.#standIns.set(peer, target);
   }
@@ -175,7 +167,6 @@ export class AcknowledgementTracker extends WriteCore {
       const isStored = before.#standInsStored?.includes(peer) ?? false;
       if (!isStored && !before.#waiting.includes(peer)) continue;
       this.standsIn(peer, target);
-      this.lose(this.at(target));
       if (isStored) this.storedByStandIn(peer);
       else this.sent(peer);
       return true;

@@ -4,7 +4,7 @@
  */
 
 import type { NodeId } from '../ports/transport.ts';
-import type { Plan } from './plan.ts';
+import type { JointLists, Plan } from './plan.ts';
 
 export class OwnerBits {
   readonly #plan: Plan;
@@ -14,32 +14,25 @@ export class OwnerBits {
     this.#plan = plan;
   }
 
-  #bitOf(id: NodeId): number {
-    const at = this.#plan.targets.indexOf(id);
-    return at < 0 ? 0 : 1 << at;
-  }
-
   has(id: NodeId): boolean {
-    return (this.#bits & this.#bitOf(id)) !== 0;
+    return (this.#bits & bitOf(this.#plan, id)) !== 0;
   }
 
   /** One that is no owner counts for nothing. */
   add(id: NodeId): void {
-    this.#bits |= this.#bitOf(id);
+    this.#bits |= bitOf(this.#plan, id);
   }
 
   /** Says whether it was there. */
   delete(id: NodeId): boolean {
-    const bit = this.#bitOf(id) & this.#bits;
+    const bit = bitOf(this.#plan, id) & this.#bits;
     this.#bits &= ~bit;
     return bit !== 0;
   }
 
   /** How many are there, in the list that has fewer. */
   get least(): number {
-    const { readMask, otherMask } = this.#plan;
-    const read = countOf(this.#bits & readMask);
-    return otherMask === 0 ? read : Math.min(read, countOf(this.#bits & otherMask));
+    return leastOf(this.#bits, this.#plan);
   }
 
   /**
@@ -60,7 +53,19 @@ function isEnough(bits: number, list: number, least: number): boolean {
   );
 }
 
-function countOf(bits: number): number {
+/** The bit of an owner; 0 for anybody else. */
+export function bitOf({ targets }: Plan, id: NodeId): number {
+  const at = targets.indexOf(id);
+  return at < 0 ? 0 : 1 << at;
+}
+
+/** How many of the bits are set in the list that has fewer. */
+export function leastOf(bits: number, { readMask, otherMask }: JointLists): number {
+  const read = countOf(bits & readMask);
+  return otherMask === 0 ? read : Math.min(read, countOf(bits & otherMask));
+}
+
+export function countOf(bits: number): number {
   let count = 0;
   for (let left = bits; left !== 0; left &= left - 1) count++;
   return count;

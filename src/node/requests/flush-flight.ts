@@ -17,8 +17,6 @@
 import type { CodedError, ErrorCode } from '../../base/errors.ts';
 import { CodedError as Coded } from '../../base/errors.ts';
 import { quorumOf } from '../../coordinator/policy.ts';
-import type { WriteState } from '../../coordinator/write-core.ts';
-import { WriteCore } from '../../coordinator/write-core.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { StoredWaiter } from '../../replica/replica.ts';
 import type { Stamp, StampParts } from '../../rows/row.ts';
@@ -33,11 +31,13 @@ import { nextStamp } from './write-parts.ts';
 
 export class FlushFlight extends Flight implements StoredWaiter {
   readonly #context: NodeContext;
-  #core: WriteCore;
+  /** So many members must hold the stamp. */
+  #needed: number;
   #done: FlushDone | undefined;
   #waiting: NodeId[] = [];
   #storedBy: NodeId[] = [];
-  #storedHere = false;
+  /** Undefined while the own disk has not answered. */
+  #storedHere: boolean | undefined = undefined;
   /** So many hold the stamp that each linearizable read meets one of them. */
   #isEnough = false;
   readonly #wMost: number;
@@ -69,12 +69,12 @@ export class FlushFlight extends Flight implements StoredWaiter {
     this.#context = context;
     this.#wMost = wMost;
     this.#wLeast = wLeast;
-    this.#core = this.#makeCore();
+    this.#needed = this.#neededNow();
     this.#done = done;
   }
 
   /** By the members and the lists of owners of now. So many may miss the flush stamp as any read quorum leaves out less. */
-  #makeCore(): WriteCore {
+  #neededNow(): number {
     const { topology } = this.#context;
     const { read, other } = topology;
     const members = topology.members.length;
@@ -82,7 +82,7 @@ export class FlushFlight extends Flight implements StoredWaiter {
     for (const { listLength } of other === undefined ? [read] : [read, other]) {
       bearable = Math.min(bearable, listLength - quorumOf(this.#wMost, listLength));
     }
-    return new WriteCore(Math.max(1, members - bearable), members);
+    return Math.max(1, members - bearable);
   }
 
   start(): void {
@@ -94,9 +94,9 @@ export class FlushFlight extends Flight implements StoredWaiter {
       return;
     }
     const live = [...context.links.all()].filter((link) => link.live);
-    if (1 + live.length < this.#core.needed) {
+    if (1 + live.length < this.#needed) {
       const have = 1 + live.length;
-      const message = `only ${have} of ${this.#core.asked} nodes can be reached and a flush needs ${this.#core.needed}; nothing was flushed`;
+      const message = `only ${have} of ${context.topology.members.length} nodes can be reached and a flush needs ${this.#needed}; nothing was flushed`;
       this.#answer(new Coded('quorum-unreachable', 'fail', message));
       return;
     }
@@ -131,23 +131,17 @@ export class FlushFlight extends Flight implements StoredWaiter {
       this.#learn();
       return;
     }
-    this.#core = this.#makeCore();
+    this.#needed = this.#neededNow();
     this.#storedBy = this.#storedBy.filter((id) => topology.has(id));
     const waited = this.#waiting.filter((id) => topology.has(id));
     this.#waiting = [];
-    if (this.#storedHere) this.#core.acknowledge();
     for (const { id } of topology.members) {
-      if (id === context.self) continue;
-      if (this.#storedBy.includes(id)) {
-        this.#core.acknowledge();
-        continue;
-      }
+      if (id === context.self || this.#storedBy.includes(id)) continue;
       const writer = links.isLive(id) && !waited.includes(id) ? links.writerTo(id) : undefined;
       if (writer !== undefined) writeFlushedUpTo(writer, this.id, this.#stamp, this.#database);
       if (writer !== undefined || waited.includes(id)) this.#waiting.push(id);
-      else this.#core.lose();
     }
-    this.#advance(this.#core.state);
+    this.#advance();
   }
 
   /** A member's clock: the flush must be stamped above everything it has seen. */
@@ -190,10 +184,7 @@ export class FlushFlight extends Flight implements StoredWaiter {
     this.#stamp = stamp;
     for (const link of context.links.all()) {
       const writer = link.live ? context.links.writer(link) : undefined;
-      if (writer === undefined) {
-        this.#core.lose();
-        continue;
-      }
+      if (writer === undefined) continue;
       this.#waiting.push(link.member.id);
       writeFlushedUpTo(writer, this.id, stamp, this.#database);
     }
@@ -202,13 +193,13 @@ export class FlushFlight extends Flight implements StoredWaiter {
 
   stored(error: CodedError | undefined): void {
     this.#storedHere = error === undefined;
-    this.#advance(error === undefined ? this.#core.acknowledge() : this.#core.lose());
+    this.#advance();
   }
 
   override storedBy(peer: NodeId): void {
     if (this.#learning || !this.#heard(peer)) return;
     this.#storedBy.push(peer);
-    this.#advance(this.#core.acknowledge());
+    this.#advance();
   }
 
   /** The flush stamp goes out again to a member that acknowledged it and was started anew: see `WriteFlight`. */
@@ -216,7 +207,6 @@ export class FlushFlight extends Flight implements StoredWaiter {
     const at = this.#storedBy.indexOf(peer);
     if (at < 0) return;
     this.#storedBy.splice(at, 1);
-    this.#core.retract();
     const { links } = this.#context;
     const writer = links.isLive(peer) ? links.writerTo(peer) : undefined;
     this.#waiting.push(peer);
@@ -232,7 +222,7 @@ export class FlushFlight extends Flight implements StoredWaiter {
     // Who is no member any more: that is told at once by `topologyChanged`.
     if (!this.#context.topology.has(peer) || !this.#heard(peer)) return;
     if (this.#learning) this.#advanceLearning();
-    else this.#advance(this.#core.lose());
+    else this.#advance();
   }
 
   #heard(peer: NodeId): boolean {
@@ -242,15 +232,17 @@ export class FlushFlight extends Flight implements StoredWaiter {
     return true;
   }
 
-  #advance(state: WriteState): void {
-    if (state === 'reached') this.#isEnough = true;
+  #advance(): void {
+    const holders = this.#storedBy.length + (this.#storedHere === true ? 1 : 0);
+    const awaited = this.#waiting.length + (this.#storedHere === undefined ? 1 : 0);
+    if (holders >= this.#needed) this.#isEnough = true;
     // Who leads a slot stamps its writes without asking anybody: whoever can hear of the flush has heard of it when it is over.
-    if (this.#isEnough && (this.#waiting.length === 0 || this.#core.settled)) this.#answer(undefined);
-    else if (state === 'impossible') {
+    if (this.#isEnough && this.#waiting.length === 0) this.#answer(undefined);
+    else if (holders + awaited < this.#needed) {
       const message = 'too many nodes were lost while the flush was under way; it may take effect or not';
       this.#answer(new Coded('quorum-unreachable', 'unknown', message));
     }
-    if (this.#core.settled) this.#context.flights.remove(this);
+    if (awaited === 0) this.#context.flights.remove(this);
   }
 
   override expire(): void {

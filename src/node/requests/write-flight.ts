@@ -141,11 +141,8 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
   start(learned: boolean): void {
     const context = this.#context;
     if (learned) this.#planAgain();
-    const { plan, needed, second } = this.#tracker;
-    const reachable = reachableNodes(plan, this.#sloppy);
-    if (reachable < needed || second !== undefined) {
-      if (this.#isShort(reachable, reachableOthers(plan, this.#sloppy))) return;
-    }
+    const { plan } = this.#tracker;
+    if (this.#isShort(reachableNodes(plan, this.#sloppy), reachableOthers(plan, this.#sloppy))) return;
     const learn = !learned && isLinearizable(this.#policy, context.n);
     if (!learn) {
       if (!learned || this.#isReached()) this.#send();
@@ -181,12 +178,12 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
 
   /** Whether too few owners, or stand-ins for them, can be reached: then the write is answered. */
   #isShort(reachable: number, others: number): boolean {
-    const { needed, second } = this.#tracker;
+    const { needed, neededOther } = this.#tracker;
     const outcome = this.#taken === undefined ? 'fail' : 'unknown';
     let error: CodedError;
     if (reachable < needed) error = quorumError(this.#context, 'write', reachable, needed, outcome);
-    else if (second === undefined || others >= second.needed) return false;
-    else error = quorumError(this.#context, 'write', others, second.needed, outcome);
+    else if (others >= neededOther) return false;
+    else error = quorumError(this.#context, 'write', others, neededOther, outcome);
     this.#answer(error);
     return true;
   }
@@ -259,8 +256,8 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     }
     // Who is gone for good will never fetch a hint: one is kept only where W cannot be reached without.
     const isGone = !this.#context.topology.has(peer);
-    const at = this.#tracker.at(peer);
-    if (isGone && this.#tracker.canSpare(at)) this.#tracker.lose(at);
+    const bit = this.#tracker.bitOf(peer);
+    if (isGone && this.#tracker.canSpare(bit)) this.#tracker.lose(bit);
     else this.#missed(peer);
   }
 
@@ -269,11 +266,10 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
   /** A replica does not get the row, or may not: somebody stands in for it, or it is noted. */
   #missed(target: NodeId): void {
     const tracker = this.#tracker;
-    if (!this.#standIn(target)) {
-      tracker.lacking ??= [];
-      tracker.lacking.push(target);
-    }
-    tracker.lose(tracker.at(target));
+    if (this.#standIn(target)) return;
+    tracker.lacking ??= [];
+    tracker.lacking.push(target);
+    tracker.lose(tracker.bitOf(target));
   }
 
   /** Hands the row to the next stand-in, to be kept for `target`. False when there is none, or no need. */
@@ -306,7 +302,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
    */
   #lose(peer: NodeId, code?: ErrorCode): void {
     const target = this.#tracker.targetOf(peer);
-    if (code === 'straggler') this.#tracker.lose(this.#tracker.at(target));
+    if (code === 'straggler') this.#tracker.lose(this.#tracker.bitOf(target));
     else this.#missed(target);
     this.#advance(this.#tracker.state);
   }
@@ -367,7 +363,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
       this.#localHolds = tracker.plan.selfIsTarget;
       this.#advance(
         this.#localHolds
-          ? tracker.acknowledge(tracker.at(context.self))
+          ? tracker.acknowledge(tracker.bitOf(context.self))
           : tracker.storedByStandIn(context.self),
       );
       return;
@@ -464,8 +460,8 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     if (!isKept) this.#localHolds = false;
     const unknown = plan.targets.filter((id) => id !== self && !tracker.takeOver(id, before, isAnew));
     for (const target of unknown) this.#sendTo(target, row);
-    if (isKept && this.#localHolds) tracker.acknowledge(tracker.at(self));
-    else if (isKept && !this.#localWaiting) tracker.lose(tracker.at(self));
+    if (isKept && this.#localHolds) tracker.acknowledge(tracker.bitOf(self));
+    else if (isKept && !this.#localWaiting) tracker.lose(tracker.bitOf(self));
     else if (plan.selfIsTarget && !isKept) replica.merge(this.#rowKey, row, this.#waiterHere());
     this.#advance(tracker.state);
   }

@@ -118,8 +118,8 @@ describe('epochs that follow each other', () => {
   });
 });
 
-describe('the roll of a write', () => {
-  test('a new roll keeps who holds the row, and who was sent it; a stand-in counts for whom it stands in', () => {
+describe('the acknowledgements of a write', () => {
+  test('a new tracker keeps who holds the row, and who was sent it; a stand-in counts for whom it stands in', () => {
     const [steady, copy] = plansOf({ ...shapes[0]!, members: ['n1', 'n2', 'n3', 'n4', 'n5'] });
     const before = new AcknowledgementTracker(steady!, 2, 0);
     before.sent('n1');
@@ -128,14 +128,13 @@ describe('the roll of a write', () => {
     before.storedBy('n1');
     before.standsIn('n5', 'n3');
     before.sent('n5');
-    before.lose();
     assert.equal(before.isConfusedBy(copy!), false);
     const after = new AcknowledgementTracker(copy!, 2, 2);
     const unknown = copy!.targets.filter((id) => !after.takeOver(id, before, false));
     assert.deepEqual(unknown, ['n4']);
     after.sent('n4');
     assert.deepEqual([...after.waiting].sort(), ['n2', 'n4', 'n5']);
-    assert.equal(after.acknowledgements, 1);
+    assert.equal(after.holds('n1'), true);
     assert.equal(after.acknowledgementsLeast, 0);
     after.heard('n5');
     assert.equal(after.storedBy('n5'), 'waiting', 'for n3, who is on both lists: two, and one');

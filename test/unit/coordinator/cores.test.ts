@@ -153,36 +153,43 @@ describe('ReadCore', () => {
 });
 
 describe('WriteCore', () => {
-  test('reached and impossible exclude each other, never change back, and settle at the last answer', () => {
+  test('a write is reached when enough of each list hold it, impossible when too few of one can, and settled at the last answer', () => {
+    const target = fc.record({ lists: fc.constantFrom('read', 'other', 'both'), holds: fc.boolean() });
     fc.assert(
       fc.property(
-        fc
-          .integer({ min: 1, max: 7 })
-          .chain((asked) =>
-            fc.tuple(
-              fc.constant(asked),
-              fc.integer({ min: 1, max: asked }),
-              fc.array(fc.boolean(), { minLength: asked, maxLength: asked }),
-            ),
-          ),
-        ([asked, needed, answers]) => {
-          const core = new WriteCore(needed, asked);
-          let decided: string | undefined;
-          for (const [i, good] of answers.entries()) {
+        fc.array(target, { minLength: 1, maxLength: 30 }),
+        fc.integer({ min: 1, max: 15 }),
+        (targets, w) => {
+          const lists = ['other', 'read'].map((not) => targets.filter(({ lists }) => lists !== not));
+          const [readMask, otherMask] = lists.map((list) =>
+            list.reduce((mask, one) => mask | (1 << targets.indexOf(one)), 0),
+          );
+          const [needed, neededOther] = lists.map(({ length }) => Math.min(w, length));
+          const masks = { readMask: readMask!, otherMask: otherMask!, otherLength: lists[1]!.length };
+          const core = new WriteCore(masks, needed!, neededOther!);
+          const areEnough = (counts: (one: (typeof targets)[0]) => boolean) =>
+            lists.every((list) => list.filter(counts).length >= Math.min(w, list.length));
+          for (const [at, { holds }] of targets.entries()) {
             assert.equal(core.settled, false);
-            const state = good ? core.acknowledge() : core.lose();
-            const acknowledged = answers.slice(0, i + 1).filter(Boolean).length;
-            if (state === 'reached') assert.ok(acknowledged >= needed);
-            if (state === 'impossible') assert.ok(asked - (i + 1 - acknowledged) < needed);
-            if (decided !== undefined) assert.equal(state, decided);
-            if (state !== 'waiting') decided = state;
+            if (holds) core.acknowledge(1 << at);
+            else core.lose(1 << at);
+            const isReached = areEnough((one) => one.holds && targets.indexOf(one) <= at);
+            const isPossible = areEnough((one) => one.holds || targets.indexOf(one) > at);
+            assert.equal(core.state, isReached ? 'reached' : isPossible ? 'waiting' : 'impossible');
           }
           assert.equal(core.settled, true);
-          assert.notEqual(decided, undefined, 'all answers are in: it is decided');
-          assert.equal(core.acknowledgements + core.losses, asked);
         },
       ),
     );
+  });
+
+  test('who acknowledges twice counts once, and not at all once that is taken back', () => {
+    const core = new WriteCore({ readMask: 0b111, otherMask: 0, otherLength: 0 }, 2, 0);
+    core.acknowledge(0b001);
+    assert.equal(core.acknowledge(0b001), 'waiting');
+    core.retract(0b001);
+    assert.equal(core.acknowledge(0b010), 'waiting');
+    assert.equal(core.acknowledge(0b001), 'reached');
   });
 });
 
