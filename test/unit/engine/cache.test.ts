@@ -2,7 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import fc from 'fast-check';
+import { KeyWords } from '../../../src/base/key-words.ts';
 import { AskedLately } from '../../../src/engine/cache.ts';
+import { RowCache } from '../../../src/engine/row-cache.ts';
 import { EngineWorld } from './engine-world.ts';
 
 test('what is asked for again soon is known, and what was asked for long ago is not', () => {
@@ -32,4 +35,43 @@ test('a row is read from files until it was asked for twice', () => {
   assert.ok(first > 100, `${first}`);
   assert.ok(readFromFiles() > 0.9 * first);
   assert.ok(readFromFiles() < 0.1 * first);
+});
+
+test('a row that is read only to be written is never kept', () => {
+  const cache = new RowCache(2 ** 20, new KeyWords(1, 2));
+  for (let round = 0; round < 5; round++) {
+    assert.equal(cache.offer('counter', Uint8Array.of(round)), undefined);
+    cache.delete('counter');
+  }
+  assert.equal(cache.bytes, 0);
+});
+
+test('the cache gives the last value of a key or none, within its bytes, and what it gave stays true', () => {
+  const bytesMax = 16 * 1024;
+  const step = fc.record({ key: fc.nat(60), length: fc.nat(3000), isWrite: fc.boolean() });
+  let hits = 0;
+  fc.assert(
+    fc.property(fc.boolean(), fc.array(step, { minLength: 200, maxLength: 600 }), (collides, steps) => {
+      const keys = new KeyWords(1, 2);
+      if (collides) keys.hashOf = (key) => key.length;
+      const cache = new RowCache(bytesMax, keys);
+      const stored = new Map();
+      const given = [];
+      for (const [at, { key: number, length, isWrite }] of steps.entries()) {
+        const key = `k${number}`;
+        if (isWrite || !stored.has(key)) {
+          stored.set(key, new Uint8Array(length).fill(at));
+          cache.delete(key);
+        }
+        const value = stored.get(key);
+        const found = cache.get(key);
+        if (found !== undefined) hits++;
+        given.push([found ?? cache.offer(key, value) ?? cache.offer(key, value) ?? value, value]);
+        assert.ok(cache.bytes < 1.5 * bytesMax, `${cache.bytes}`);
+      }
+      for (const [view, value] of given) assert.deepEqual(view, value);
+    }),
+    { numRuns: 20 },
+  );
+  assert.ok(hits > 100, `${hits}`);
 });
