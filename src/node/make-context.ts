@@ -26,8 +26,8 @@ import { UnsafeUpdates } from './shared/unsafe-updates.ts';
 export interface ContextParts {
   readonly options: NodeOptions;
   readonly ports: NodePorts;
-  /** The epoch in force. */
-  readonly topology: () => Topology;
+  /** The epoch in force at the start. */
+  readonly topology: Topology;
   readonly replica: Replica;
   readonly hints: Hints;
   readonly identity: Identity;
@@ -86,24 +86,29 @@ export function makeHints(options: NodeOptions, { storage, log }: NodePorts, rep
   return new HintBook({ storage, store: replica, log, bytesMax, marginMs });
 }
 
-export function makeContext(parts: ContextParts): NodeContext {
+/**
+ * The context as its node has it, which alone puts another epoch in force. Fields and no getters: V8 keeps a literal with getters as
+ * a hash table, and each request looks into this one dozens of times.
+ */
+export interface OwnContext extends NodeContext {
+  topology: Topology;
+  n: number;
+}
+
+export function makeContext(parts: ContextParts): OwnContext {
   const { options, ports, topology, replica, hints, identity, links, plans, flights, tally } = parts;
   const { limits } = options;
   const { log, clock, random, storage, turn } = ports;
-  const context: NodeContext = {
+  const context: OwnContext = {
     self: options.id,
-    get topology() {
-      return topology();
-    },
-    get n() {
-      return topology().read.listLength;
-    },
+    topology,
+    n: topology.read.listLength,
     limits,
     log,
     replica,
     records: new RedoRecords(replica, () => clock.monotonic()),
     identity,
-    readiness: new PartitionReadiness(topology().partitionCount),
+    readiness: new PartitionReadiness(topology.partitionCount),
     hints,
     peerRecords: new PeerRecords([...links.all()].map(({ member }) => member.id)),
     links,

@@ -48,7 +48,7 @@ import { KeyEvents, withEventPrograms } from './events/key-events.ts';
 import { FrameReceiver } from './frame-receiver.ts';
 import type { HintBook } from './handoff/hint-book.ts';
 import { HintHandler } from './handoff/hint-handler.ts';
-import { makeContext, makeHints, makeLinks, makeReplica } from './make-context.ts';
+import { makeContext, makeHints, makeLinks, makeReplica, type OwnContext } from './make-context.ts';
 import { MoveHandler } from './moves/move-handler.ts';
 import { GossipHandler } from './peers/gossip-handler.ts';
 import type { FamilyHandler } from './peers/handler.ts';
@@ -69,7 +69,6 @@ import { Requests } from './requests/requests.ts';
 import { WideRequests } from './requests/wide-requests.ts';
 import { ScriptHandler } from './scripts/script-handler.ts';
 import { raiseBootNumber } from './shared/boot-number.ts';
-import type { NodeContext } from './shared/context.ts';
 import { NodeCounters } from './shared/counters.ts';
 import { Flights } from './shared/flights.ts';
 import { nodeIdHex } from './shared/id-hex.ts';
@@ -112,7 +111,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly #orphanMarks: OrphanMarks;
   /** Handlers of the rarer messages, found by their family. */
   readonly #handlers: readonly FamilyHandler[];
-  readonly #context: NodeContext;
+  readonly #context: OwnContext;
   readonly #tally: NodeCounters = new NodeCounters();
   readonly #mender: RowMender;
   readonly #diskLoss: DiskLossDetector;
@@ -159,7 +158,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#context = makeContext({
       options,
       ports,
-      topology: () => this.#topology,
+      topology: this.#topology,
       replica: this.#replica,
       hints: this.#hintBook,
       identity: this.#identity,
@@ -313,6 +312,8 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   #adopt(topology: Topology): void {
     const before = this.#topology;
     this.#topology = topology;
+    this.#context.topology = topology;
+    this.#context.n = topology.read.listLength;
     // What is to be said to those who go is sent before their pipes are given up.
     this.#links.epoch = topology.epoch;
     this.#links.setMembers(topology.members, this.monotonic());
