@@ -9,20 +9,20 @@
 import { assert } from './assert.ts';
 import type { ByteString } from './bytes.ts';
 
-const table = new Uint32Array(256);
+/** What a byte adds to a CRC-32; behind that, the same for a byte that one, two or three more follow ("slicing by 4"). */
+const table = new Int32Array(4 * 256);
 for (let n = 0; n < 256; n++) {
   let c = n;
   for (let k = 0; k < 8; k++) c = c & 1 ? 0xedb88320 ^ (c >>> 1) : c >>> 1;
-  table[n] = c >>> 0;
+  table[n] = c;
 }
+for (let n = 256; n < table.length; n++) table[n] = table[table[n - 256]! & 0xff]! ^ (table[n - 256]! >>> 8);
 
 /** A CRC-32: `seed` is the checksum so far (0 to begin); the result is an unsigned 32-bit integer. */
 export type Crc32 = (bytes: Uint8Array, seed: number) => number;
 
 function crc32Table(bytes: Uint8Array, seed: number): number {
-  let c = ~seed;
-  for (let i = 0; i < bytes.length; i++) c = table[(c ^ bytes[i]!) & 0xff]! ^ (c >>> 8);
-  return ~c >>> 0;
+  return crc32Short(bytes, 0, bytes.length, seed);
 }
 
 let accelerated: Crc32 = crc32Table;
@@ -35,7 +35,15 @@ export function crc32(bytes: Uint8Array, seed = 0): number {
 /** CRC-32 of `bytes[start..end)` for short runs, where a call out of JavaScript costs more. */
 export function crc32Short(bytes: Uint8Array, start: number, end: number, seed: number): number {
   let c = ~seed;
-  for (let i = start; i < end; i++) c = table[(c ^ bytes[i]!) & 0xff]! ^ (c >>> 8);
+  let i = start;
+  for (; i + 4 <= end; i += 4) {
+    c =
+      table[768 + ((c ^ bytes[i]!) & 0xff)]! ^
+      table[512 + (((c >>> 8) ^ bytes[i + 1]!) & 0xff)]! ^
+      table[256 + (((c >>> 16) ^ bytes[i + 2]!) & 0xff)]! ^
+      table[(c >>> 24) ^ bytes[i + 3]!]!;
+  }
+  for (; i < end; i++) c = table[(c ^ bytes[i]!) & 0xff]! ^ (c >>> 8);
   return ~c >>> 0;
 }
 
