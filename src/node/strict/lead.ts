@@ -7,7 +7,7 @@ import type { CodedError } from '../../base/errors.ts';
 import type { Ballot } from '../../paxos/ballot.ts';
 import { type Fate, fateOf, type RecordId, type RedoRecord } from '../../replica/redo-records.ts';
 import type { RowKey } from '../../rows/key.ts';
-import { compareStamps, type Row, rowStamp, type Stamp } from '../../rows/row.ts';
+import { compareStamps, type Row, rowStamp, STAMP_BYTES, type Stamp } from '../../rows/row.ts';
 
 const noBytes = new Uint8Array(0);
 const noRows: ReadonlyMap<RowKey, Row> = new Map();
@@ -20,7 +20,7 @@ const ancestorsMax = 8;
 const ancestorsMs = 10_000;
 
 /** So many keys of all slots together are remembered to be known. */
-const knownMax = 65_536;
+const knownMax = 131_072;
 
 /** What is held of a key; without a row the stamp is that of the last flush. */
 export interface Held {
@@ -38,26 +38,35 @@ export function isSame(one: Held, other: Held): boolean {
  * wrote last of a key is the newest.
  */
 export class KnownRows {
-  readonly #known: Map<RowKey, { readonly lead: Lead; readonly held: Held }> = new Map();
+  /** When the young ones are half of all there may be, the old ones are forgotten. */
+  #young: Map<RowKey, Known> = new Map();
+  #old: Map<RowKey, Known> = new Map();
 
   /** Undefined if it was not this lead that learned it, or if it is forgotten. */
   of(rowKey: RowKey, lead: Lead): Held | undefined {
-    const known = this.#known.get(rowKey);
-    return known?.lead === lead ? known.held : undefined;
+    const known = this.#young.get(rowKey) ?? this.#old.get(rowKey);
+    return known?.lead === lead ? known : undefined;
   }
 
   learn(rowKey: RowKey, lead: Lead, { row, stamp }: Held): void {
-    const known = this.#known;
-    // The one that was learned last stands last.
-    known.delete(rowKey);
-    // Not the row itself, which may be large.
-    known.set(rowKey, { lead, held: { row: row && noBytes, stamp: stamp.slice() } });
-    if (known.size <= knownMax) return;
-    for (const oldest of known.keys()) {
-      known.delete(oldest);
-      break;
+    let known = this.#young.get(rowKey);
+    if (known === undefined) {
+      if (2 * this.#young.size >= knownMax) [this.#old, this.#young] = [this.#young, new Map()];
+      known = { lead, row: undefined, stamp: new Uint8Array(STAMP_BYTES) };
+      this.#young.set(rowKey, known);
     }
+    known.lead = lead;
+    // Not the row itself, which may be large.
+    known.row = row && noBytes;
+    known.stamp.set(stamp);
   }
+}
+
+/** Written over in place: new ones would live just long enough for the garbage collector to copy them. */
+interface Known {
+  lead: Lead;
+  row: Row | undefined;
+  readonly stamp: Stamp;
 }
 
 /** A ballot that this node has won: it leads the slots that were promised together. */
