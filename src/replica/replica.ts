@@ -33,6 +33,7 @@ import {
   rowStamp,
   rowTime,
   STAMP_NONE,
+  stampTime,
   tombstoneOf,
 } from '../rows/row.ts';
 import { isSiblingsRow, withoutFlushed } from '../rows/siblings.ts';
@@ -41,7 +42,7 @@ import { Horizons } from './horizons.ts';
 import { Notes } from './notes.ts';
 import type { MergeSource, ReadWaiter, ReplicaOptions } from './replica-options.ts';
 import { SlotMarks } from './slot-marks.ts';
-import { damagedStored, peekStored } from './stored-bytes.ts';
+import { damagedStored, peekHead, peekStored } from './stored-bytes.ts';
 import type { StoredWaiter, WriteBatch } from './write-batch.ts';
 import { batchOf, emptyBatch, isBatchEmpty, isBatchFull } from './write-batch.ts';
 
@@ -301,6 +302,11 @@ export class Replica {
       this.#lay(rowKey, row, waiter);
       return;
     }
+    const mayLayOver = base !== undefined && this.flushes.changes === 0;
+    if (mayLayOver && this.holdsStamp(rowKey, base)) {
+      this.#layIfTaken(rowKey, row, row, waiter, source);
+      return;
+    }
     let old: Row | undefined;
     try {
       old = this.#lookup(rowKey);
@@ -317,22 +323,27 @@ export class Replica {
       old = undefined; // a damaged row gives way to an intact one
       this.rowsReplaced++;
     }
-    const isOver = base !== undefined && old !== undefined && compareRowStamp(old, base) === 0;
-    const merged = isOver && this.flushes.changes === 0 ? row : this.#mergedNews(rowKey, old, row, source);
-    if (merged !== old) {
-      if (old === undefined || compareRowStamps(old, merged) !== 0) {
-        const verdict = this.horizons.judge(rowKeySlot(rowKey), row, source);
-        if (verdict !== 'take') {
-          waiter?.stored(verdict === 'dead' ? undefined : stragglerError());
-          return;
-        }
-      }
-      this.#lay(rowKey, merged, waiter);
-      return;
-    }
-    const writeBatch = this.#batchOf(rowKey);
-    if (writeBatch === undefined) waiter?.stored(undefined);
-    else this.#await(writeBatch, waiter);
+    const isOver = mayLayOver && old !== undefined && compareRowStamp(old, base) === 0;
+    const merged = isOver ? row : this.#mergedNews(rowKey, old, row, source);
+    if (merged === old) {
+      const writeBatch = this.#batchOf(rowKey);
+      if (writeBatch === undefined) waiter?.stored(undefined);
+      else this.#await(writeBatch, waiter);
+    } else if (old !== undefined && compareRowStamps(old, merged) === 0) this.#lay(rowKey, merged, waiter);
+    else this.#layIfTaken(rowKey, row, merged, waiter, source);
+  }
+
+  /** Lays what a row that came makes of what is held, unless the row is too old to change anything. */
+  #layIfTaken(
+    rowKey: RowKey,
+    row: Row,
+    merged: Row,
+    waiter: StoredWaiter | undefined,
+    source: MergeSource,
+  ): void {
+    const verdict = this.horizons.judge(rowKeySlot(rowKey), row, source);
+    if (verdict === 'take') this.#lay(rowKey, merged, waiter);
+    else waiter?.stored(verdict === 'dead' ? undefined : stragglerError());
   }
 
   /** Whether a row can be stored without a batch: the engine waits for nothing, and no batch has a say in it. */
@@ -380,12 +391,13 @@ export class Replica {
   }
 
   /**
-   * Whether the row with this stamp is what is held, by a look at its header alone. False also where that cannot tell: `held` can.
-   * @throws CodedError as `Storage.get`
+   * Whether the row with this stamp is what is held, durably, by a look at its header alone. False also where that cannot tell: `held`
+   * can, or says why not.
    */
   holdsStamp(rowKey: RowKey, stamp: Stamp): boolean {
-    if (this.#failure !== undefined || this.#batchOf(rowKey) !== undefined) return false;
-    const head = this.#options.storage.head?.(rowKey);
+    if (stampTime(stamp) === 0 || this.#failure !== undefined || this.#batchOf(rowKey) !== undefined)
+      return false;
+    const head = peekHead(this.#options.storage, rowKey);
     if (head === undefined || head.length < ROW_HEADER_BYTES) return false;
     return compareRowStamp(head, stamp) === 0 && !this.isFlushed(rowKey, head);
   }

@@ -19,6 +19,16 @@ export function peekStored(storage: Storage, rowKey: RowKey): Uint8Array | undef
   }
 }
 
+/** The same for `Storage.head`; undefined too where an engine has no such short cut. */
+export function peekHead(storage: Storage, rowKey: RowKey): Uint8Array | undefined {
+  try {
+    return storage.head?.(rowKey);
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    return undefined;
+  }
+}
+
 /** The bytes of a row that is damaged, none if the engine gives none; undefined if it is not damaged. */
 export function damagedStored(storage: Storage, rowKey: RowKey): Uint8Array | undefined {
   try {

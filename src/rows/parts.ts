@@ -16,7 +16,7 @@ import {
   type Sibling,
   type WriteEvent,
 } from '../causality/version-set.ts';
-import { DELETED_NAME, isCollectionKind, partsLetterOf } from './names.ts';
+import { DELETED_NAME, isCollectionKind, isSeriesName, partsLetterOf } from './names.ts';
 import { type Digest, type Entry, type NamedValue, Part, SERIES_BYTES } from './part.ts';
 import type { Row, Stamp } from './row.ts';
 import { isAliveIn, type RowVersions, readEvent, type Version, writeEvent } from './siblings.ts';
@@ -162,17 +162,19 @@ export function isSameDigest(a: Digest | undefined, b: Digest | undefined): bool
 /** The series that a head tells of, and what it says of each; of one that was written at once by two it says nothing that holds. */
 export type SeriesDigests = ReadonlyMap<ByteString, Digest | undefined>;
 
+const noSeries: SeriesDigests = new Map();
+
 export function seriesIn(siblings: readonly Sibling<Version>[], kind: number): SeriesDigests {
-  const found: Map<ByteString, Digest | undefined> = new Map();
-  const letter = isCollectionKind(kind) ? partsLetterOf(kind) : '';
+  let found: Map<ByteString, Digest | undefined> | undefined;
   for (const { name = '', value } of siblings) {
-    if (letter === '' || name[0] !== letter) continue;
+    if (!isSeriesName(name) || !isCollectionKind(kind) || name[0] !== partsLetterOf(kind)) continue;
+    found ??= new Map();
     const series = name.slice(1);
     const reader = new ByteReader(value.value);
     const digest: Digest | undefined = reader.remaining === 8 ? [reader.u32(), reader.u32()] : undefined;
     found.set(series, found.has(series) ? undefined : digest);
   }
-  return found;
+  return found ?? noSeries;
 }
 
 /** All that a head says to be deleted of its parts. */

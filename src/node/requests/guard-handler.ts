@@ -16,7 +16,6 @@ import {
   STAMP_BYTES,
   STAMP_NONE,
   type Stamp,
-  stampTime,
 } from '../../rows/row.ts';
 import { isMade } from '../../rows/siblings.ts';
 import { GUARDED, type GuardedKey, OVER, readGuarded } from '../../wire/guard-messages.ts';
@@ -75,7 +74,7 @@ export class GuardHandler implements FamilyHandler {
       if (row !== undefined && !isRowIntact(rowKey, row)) return 'unavailable';
       try {
         // Mostly both have the same, and its value need not be read.
-        if (stampTime(base) > 0 && replica.holdsStamp(rowKey, base)) continue;
+        if (replica.holdsStamp(rowKey, base)) continue;
         const held = replica.held(rowKey);
         const stamp = held === undefined ? replica.flushes.of(rowKey) : rowStamp(held);
         if (!isCovered(stamp, base, row)) return stamp;

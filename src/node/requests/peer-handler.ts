@@ -196,7 +196,7 @@ export class PeerHandler implements MessageHandler<Link> {
     asLeader: boolean,
   ): void {
     if (!isRowKey(rowKey)) throw new CodedError('protocol', 'none', 'a READ of no row key');
-    const { readiness, plans, records } = this.#context;
+    const { readiness, plans, records, replica } = this.#context;
     const slot = rowKeySlot(rowKey);
     const plan = plans.of(slot);
     // Who asks may go by the epoch before ours or after it: an owner by either list answers as one.
@@ -217,7 +217,9 @@ export class PeerHandler implements MessageHandler<Link> {
       this.#refuse(link, id, 'unavailable');
       return;
     } else if (plan.selfIsReplica || strict) {
-      this.#context.replica.read(rowKey, owed);
+      // Mostly both have the same, and its value need not be read.
+      if (replica.holdsStamp(rowKey, stamp)) owed.local(undefined, stamp, undefined);
+      else replica.read(rowKey, owed);
     } else {
       // In the epoch before, this node may have been a stand-in.
       new ReadOfBoth(this.#context, rowKey, plan, owed).start();

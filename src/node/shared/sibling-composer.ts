@@ -149,8 +149,13 @@ export class SiblingComposer {
     replicas: readonly NodeId[],
   ): ChangedRows {
     const isReplica = replicas.includes(context.self);
-    const own = isReplica ? context.replica.held(rowKey) : context.hints.held(rowKey, replicas);
     // Mostly it is the row that the programs ran on, and need not be read again.
+    const isKept = isReplica && row !== undefined && context.replica.holdsStamp(rowKey, rowStamp(row));
+    const own = isKept
+      ? row
+      : isReplica
+        ? context.replica.held(rowKey)
+        : context.hints.held(rowKey, replicas);
     const isSame = own !== undefined && row !== undefined && compareRowStamps(own, row) === 0;
     const held = isSame ? seen : versionsOfRow(own);
     const vector = isReplica && !isSame ? mergeVectors(held.vector, seen.vector) : held.vector;
