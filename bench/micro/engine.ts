@@ -26,6 +26,7 @@ import type { ByteString } from '../../src/base/bytes.ts';
 import { accelerateCrc32 } from '../../src/base/crc32.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { EngineStorage } from '../../src/engine/storage.ts';
+import { collectByGrowth } from '../../src/main/collector.ts';
 import { LOG_SILENT } from '../../src/ports/log.ts';
 import type { Storage, StorageEntry, StorageWrite } from '../../src/ports/storage.ts';
 import { LevelDbStorage } from './leveldb-storage.ts';
@@ -186,6 +187,7 @@ function offer(storage: Storage, count: number, rowAt: (i: number) => StorageWri
 
 async function measure(name: string, directory: string): Promise<Figures> {
   accelerateCrc32(crc32);
+  collectByGrowth();
   const steps: Measured[] = [];
   const delay = monitorEventLoopDelay({ resolution: 1 });
   // On a machine with other work the delay is mostly theirs: what is ours of it is the processor time between two timers.
