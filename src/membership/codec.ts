@@ -10,7 +10,7 @@
  *     · u32 hash of the sender's list · own entry · u8 count · count × (who, entry)
  *   who = u16 number | u8 length, chars        entry = u8 status and flags · u48 incarnation · u32 counter
  *                                                      · u32 epoch · u32 settled epoch
- *                                                      · u48 hint floor
+ *                                                      · u48 hintsClosedUpTo
  *                                                      · u48 rebuilding since, if the flag says so
  */
 

@@ -288,7 +288,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       hints: this.#hints,
       repair: this.#repair,
       horizon: this.#horizon,
-      past: this.#diskLoss,
+      diskLoss: this.#diskLoss,
       policies: this.#policies,
       topologyHandler: this.#topologyHandler,
     });
@@ -344,7 +344,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   }
 
   /**
-   * Reads identity and floor from storage and reserves write stamps; requests are taken once `done` was called
+   * Reads identity and flush marks from storage and reserves write stamps; requests are taken once `done` was called
    * without an error. `unavailable` says that this node learned meanwhile that it is no member any more.
    */
   start(done: (error?: CodedError) => void): void {

@@ -17,9 +17,9 @@ import { writeFamilyHead } from './messages.ts';
 
 const stampBytes = 20;
 
-export const PAST_ASK = 60;
-export const PAST_TELL = 61;
-export const PAST_MARK = 62;
+export const DISK_RECORD_ASK = 60;
+export const DISK_RECORD_TELL = 61;
+export const DISK_RECORD_MARK = 62;
 
 /** Where a member stood when it was last sure of itself. */
 export interface DiskRecord {
@@ -34,7 +34,7 @@ export interface DiskRecord {
 }
 
 export function writeDiskRecordAsk(writer: ByteWriter, id: number): void {
-  writeFamilyHead(writer, PAST_ASK, id);
+  writeFamilyHead(writer, DISK_RECORD_ASK, id);
 }
 
 /**
@@ -47,19 +47,19 @@ export function writeDiskRecordTell(
   flushedUpTo: Uint8Array,
   record: DiskRecord | undefined,
 ): void {
-  writeFamilyHead(writer, PAST_TELL, id);
+  writeFamilyHead(writer, DISK_RECORD_TELL, id);
   writer.raw(flushedUpTo);
   writer.u8(record === undefined ? 0 : 1);
   if (record !== undefined) writeDiskRecord(writer, record);
 }
 
 export function writeDiskRecordMark(writer: ByteWriter, record: DiskRecord): void {
-  writeFamilyHead(writer, PAST_MARK, 0);
+  writeFamilyHead(writer, DISK_RECORD_MARK, 0);
   writeDiskRecord(writer, record);
 }
 
 /** Bytes of a record, in messages and on disk. */
-export const PAST_BYTES = 24;
+export const DISK_RECORD_BYTES = 24;
 
 export function writeDiskRecord(writer: ByteWriter, record: DiskRecord): void {
   writer.u32(record.generation);
@@ -81,8 +81,8 @@ export function readDiskRecord(reader: ByteReader): DiskRecord {
 /** @throws CodedError `protocol` when bytes are missing. */
 export function readDiskRecordTell(reader: ByteReader): {
   readonly flushedUpTo: Uint8Array;
-  readonly past: DiskRecord | undefined;
+  readonly record: DiskRecord | undefined;
 } {
   const flushedUpTo = reader.raw(stampBytes);
-  return { flushedUpTo, past: reader.u8() === 0 ? undefined : readDiskRecord(reader) };
+  return { flushedUpTo, record: reader.u8() === 0 ? undefined : readDiskRecord(reader) };
 }

@@ -19,7 +19,7 @@ const READ = 1;
 const READ_EQUAL = 2;
 const READ_STAMP = 3;
 const READ_ROW = 4;
-const READ_FLOOR = 5;
+const READ_FLUSHED_UP_TO = 5;
 const WRITE = 6;
 const STORED = 7;
 const REFUSED = 8;
@@ -138,7 +138,7 @@ export const FAMILY_GOSSIP = 2;
 export const FAMILY_HINTS = 3;
 export const FAMILY_REPAIR = 4;
 export const FAMILY_HORIZON = 5;
-export const FAMILY_PAST = 6;
+export const FAMILY_DISK_RECORDS = 6;
 export const FAMILY_POLICY = 7;
 export const FAMILY_TOPOLOGY = 8;
 export const FAMILY_PUBSUB = 9;
@@ -195,7 +195,7 @@ export function writeReadRow(writer: ByteWriter, id: number, row: Uint8Array, ho
 }
 
 export function writeReadFlushedUpTo(writer: ByteWriter, id: number, stamp: Uint8Array): void {
-  head(writer, READ_FLOOR, id);
+  head(writer, READ_FLUSHED_UP_TO, id);
   writer.raw(stamp);
 }
 
@@ -361,7 +361,7 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
       handler.readRow(peer, id, row, reader.u48());
       return;
     }
-    case READ_FLOOR:
+    case READ_FLUSHED_UP_TO:
       handler.readFlushedUpTo(peer, id, reader.raw(STAMP_BYTES));
       return;
     case WRITE: {

@@ -2,7 +2,7 @@
  * Messages of strict slots (`src/node/strict/`): ballots, and the redo records that are decided by them.
  *
  * PREPARE is answered by PROMISE, CONFIRM by CONFIRMED, RECORD and DECIDED by STORED or REFUSED; each of the four may be
- * answered by OUTBID, with the ballot that the slot is promised to, and RECORD by READ_FLOOR, with the stamp of a flush that the
+ * answered by OUTBID, with the ballot that the slot is promised to, and RECORD by READ_FLUSHED_UP_TO, with the stamp of a flush that the
  * leader did not know of. Where an owner knows what became of the record that a PREPARE asks about, it says so in an OUTBID, and promises
  * nothing. FETCH is answered by a FETCHED for each slot and one
  * FETCHED_ALL.

@@ -1,7 +1,7 @@
 /**
  * A few nodes in one process, moved by hand: for tests that prove something step by step.
  *
- * The picture: chess by post. Nothing happens by itself: a frame lies in its letter box until it is
+ * Nothing happens by itself: a frame waits in its queue until it is
  * delivered, a turn ends when it is told to, clocks stand still. `pump` plays on until nobody has
  * anything to say; directions can be held, dropped or cut (`pumped-network.ts`). Every callback given to a
  * node comes from `call`, which fails the test if it is called twice; `finish` checks that each was called

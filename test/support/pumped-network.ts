@@ -9,8 +9,8 @@ import type { ByteReader } from '../../src/base/bytes.ts';
 import { ByteWriter } from '../../src/base/bytes.ts';
 import type { NodeId, TransportHandler } from '../../src/ports/transport.ts';
 import {
-  PAST_MARK,
-  PAST_TELL,
+  DISK_RECORD_MARK,
+  DISK_RECORD_TELL,
   readDiskRecord,
   readDiskRecordTell,
 } from '../../src/wire/disk-record-messages.ts';
@@ -19,8 +19,8 @@ import { readGossipTarget } from '../../src/wire/gossip-messages.ts';
 import { HINT, readHint } from '../../src/wire/hint-messages.ts';
 import {
   decodeMessages,
+  FAMILY_DISK_RECORDS,
   FAMILY_GOSSIP,
-  FAMILY_PAST,
   FAMILY_PUBSUB,
   FAMILY_REPAIR,
   type MessageHandler,
@@ -327,11 +327,11 @@ function skipFamily(type: number, reader: ByteReader): string {
     reader.text();
     return 'changed';
   }
-  if (Math.floor(type / 10) !== FAMILY_PAST) {
+  if (Math.floor(type / 10) !== FAMILY_DISK_RECORDS) {
     reader.offset = reader.end;
     return 'family';
   }
-  if (type === PAST_TELL) readDiskRecordTell(reader);
-  else if (type === PAST_MARK) readDiskRecord(reader);
+  if (type === DISK_RECORD_TELL) readDiskRecordTell(reader);
+  else if (type === DISK_RECORD_MARK) readDiskRecord(reader);
   return 'past';
 }

@@ -1,7 +1,6 @@
 /**
  * Two sides of a comparison in one process, without nodes: each holds rows in a `ManualStorage` behind a
- * real `Replica` and the real `RepairRows`, and questions cross over as bytes. The picture: two librarians
- * at one table, and a meter that counts what they say.
+ * real `Replica` and the real `RepairRows`, and questions cross over as bytes, which are counted.
  */
 
 import assert from 'node:assert/strict';

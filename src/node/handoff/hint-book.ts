@@ -114,7 +114,7 @@ export class HintBook {
     return { rows, bytes, unreadable };
   }
 
-  /** Reads the floor that is stored. Call it first. @throws CodedError when storage cannot say. */
+  /** Reads `hintsClosedUpTo` back. Call it first. @throws CodedError when storage cannot say. */
   open(): void {
     if (this.#closed.open(this.#options.storage)) return;
     const meaning = 'the note of the time before which no rows are kept for others is lost; nothing else is';
@@ -247,7 +247,9 @@ export class HintBook {
    */
   accept(id: NodeId, rowKey: RowKey, row: Row, waiter: HintWaiter): void {
     if (rowTime(row) <= this.#closed.closed) {
-      waiter.stored(new CodedError('straggler', 'fail', 'a hint from before the announced floor'));
+      waiter.stored(
+        new CodedError('straggler', 'fail', 'a hint from before the time up to which hints are closed'),
+      );
       return;
     }
     if (this.#store.isFlushed(rowKey, row)) {
@@ -483,7 +485,7 @@ export class HintBook {
     return true;
   }
 
-  // The floor.
+  // Up to when hints are closed.
 
   /**
    * A time T, milliseconds as in stamps: this node holds no full hint stamped at or before T, and accepts
@@ -494,7 +496,7 @@ export class HintBook {
   }
 
   /**
-   * Raises the floor, durably with the next batch. Call it only while the clock of this node is confirmed by
+   * Raises `hintsClosedUpTo`, durably with the next batch. Call it only while the clock of this node is confirmed by
    * others: what a clock far ahead promises refuses hints for as long.
    * @param wall wall time, milliseconds
    */

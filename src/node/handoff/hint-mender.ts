@@ -7,7 +7,7 @@
  * The stamp of a damaged row is read all the same. All replicas of the key are asked, under the rules of a
  * linearizable read that ends only when each of them holds what the newest of them held. If that is not older
  * than the damaged row's stamp, or was written after the damage was found, the hint has done its duty. If
- * it is older, or a replica is away, the hint stays, holds the floor (`hints-closed.ts`), is counted as unreadable,
+ * it is older, or a replica is away, the hint stays, holds back `hintsClosedUpTo` (`hints-closed.ts`), is counted as unreadable,
  * and is looked into again: another node's hint for the same row may still be under way. Should the rot have
  * hit the stamp and made it less, the hint goes too early; the alarm and the count of damaged hints stay.
  */

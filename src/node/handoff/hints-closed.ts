@@ -1,5 +1,5 @@
 /**
- * The hint floor: the time up to which this node holds no full hint and takes none, kept across starts.
+ * `hintsClosedUpTo`: the time up to which this node holds no full hint and takes none, kept across starts.
  *
  * The other members drop tombstones of before that time on this node's word, so the word must also bind the node after
  * a restart: it is durable before it is sent.
@@ -21,10 +21,10 @@ export const hintsClosedKey: ByteString = `${META_PREFIX}no-hints-before`;
 
 const noteBytes = 6;
 
-/** A step is this share of the margin: so much later is the floor than it could be. */
+/** A step is this share of the margin: so much later are hints closed than they could be. */
 const stepShare = 1 / 8;
 
-/** What the floor needs of its node. */
+/** What closing hints needs of its node. */
 export interface HintsClosedNeeds {
   /** Stores a note with the next batch. */
   readonly note: (
@@ -48,7 +48,7 @@ export class HintsClosed {
   #laying = false;
 
   /**
-   * @param marginMs how far behind the clock the floor stays, milliseconds
+   * @param marginMs how far behind the clock hints are closed, milliseconds
    */
   constructor(needs: HintsClosedNeeds, marginMs: number) {
     this.#needs = needs;

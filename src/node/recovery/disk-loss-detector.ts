@@ -25,16 +25,16 @@ import { encodeStamp } from '../../rows/row.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { DiskRecord } from '../../wire/disk-record-messages.ts';
 import {
-  PAST_ASK,
-  PAST_MARK,
-  PAST_TELL,
+  DISK_RECORD_ASK,
+  DISK_RECORD_MARK,
+  DISK_RECORD_TELL,
   readDiskRecord,
   readDiskRecordTell,
   writeDiskRecordAsk,
   writeDiskRecordMark,
   writeDiskRecordTell,
 } from '../../wire/disk-record-messages.ts';
-import { FAMILY_PAST } from '../../wire/messages.ts';
+import { FAMILY_DISK_RECORDS } from '../../wire/messages.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
@@ -46,7 +46,7 @@ import { type PeerAnswer, PeerAnswers } from './peer-answers.ts';
 import type { Rebuild } from './rebuild.ts';
 
 /** How long a start waits for the other members' word, milliseconds; three times that for one that is live. */
-export const PAST_WAIT_MS = 1000;
+export const DISK_RECORD_WAIT_MS = 1000;
 
 const tickMs = 50;
 const askEveryMs = 200;
@@ -91,7 +91,7 @@ function openedRecord({ opened }: Identity): DiskRecord {
 type Phase = 'asking' | 'alone' | 'meeting' | 'heard';
 
 export class DiskLossDetector implements FamilyHandler {
-  readonly family: number = FAMILY_PAST;
+  readonly family: number = FAMILY_DISK_RECORDS;
   readonly #context: NodeContext;
   readonly #random: Random;
   readonly #storage: Storage;
@@ -186,16 +186,16 @@ export class DiskLossDetector implements FamilyHandler {
   message(link: Link, type: number, id: number, reader: ByteReader): void {
     const { peerRecords, replica, links } = this.#context;
     const peer = link.member.id;
-    if (type === PAST_ASK) {
+    if (type === DISK_RECORD_ASK) {
       const writer = links.writer(link);
       if (writer === undefined) return;
       links.writeFlushes(writer, link);
       writeDiskRecordTell(writer, id, replica.flushes.least, peerRecords.told(peer));
-    } else if (type === PAST_TELL) {
-      const { flushedUpTo, past } = readDiskRecordTell(reader);
+    } else if (type === DISK_RECORD_TELL) {
+      const { flushedUpTo, record } = readDiskRecordTell(reader);
       // Answers to a question of an earlier start count for nothing.
-      if (id === links.bootId) this.#told(peer, flushedUpTo, past);
-    } else if (type === PAST_MARK) {
+      if (id === links.bootId) this.#told(peer, flushedUpTo, record);
+    } else if (type === DISK_RECORD_MARK) {
       peerRecords.marked(peer, readDiskRecord(reader));
       if (peerRecords.isUrgent) peerRecords.store(replica);
     } else {
@@ -269,7 +269,7 @@ export class DiskLossDetector implements FamilyHandler {
     const waitedMs = this.#context.now() - this.#startedAt;
     const unheard = [...this.#answers.all()].filter(({ told }) => !told);
     const isAnyConnected = unheard.some(({ link }) => link.up);
-    const patienceMs = isAnyConnected ? 3 * PAST_WAIT_MS : PAST_WAIT_MS;
+    const patienceMs = isAnyConnected ? 3 * DISK_RECORD_WAIT_MS : DISK_RECORD_WAIT_MS;
     if (unheard.length === 0 || waitedMs >= patienceMs) this.#settle();
   }
 
@@ -291,7 +291,7 @@ export class DiskLossDetector implements FamilyHandler {
   /** A node that went on alone meets somebody. */
   #meetFirst(): void {
     this.#phase = 'meeting';
-    this.#meetingUntil = this.#context.now() + PAST_WAIT_MS;
+    this.#meetingUntil = this.#context.now() + DISK_RECORD_WAIT_MS;
     this.#context.readiness.setUnsure(false, true);
   }
 

@@ -62,23 +62,23 @@ export function lossOfAll(peer: NodeId): string {
 const lastWritesMs = 60_000;
 
 /** Whether a member's memory shows that the disk is another one, or lacks more than its last writes. */
-export function isOtherDisk(past: DiskRecord, expected: DiskRecord): boolean {
-  const isLaterLife = past.generation > expected.generation || past.actor !== expected.actor;
-  return (past.actor !== 0 && isLaterLife) || past.time - expected.time > lastWritesMs;
+export function isOtherDisk(record: DiskRecord, expected: DiskRecord): boolean {
+  const isLaterLife = record.generation > expected.generation || record.actor !== expected.actor;
+  return (record.actor !== 0 && isLaterLife) || record.time - expected.time > lastWritesMs;
 }
 
 /** What a member's memory says is missing on the disk, in words; undefined if nothing is. */
-export function lossOf(peer: NodeId, past: DiskRecord, expected: DiskRecord): string | undefined {
+export function lossOf(peer: NodeId, record: DiskRecord, expected: DiskRecord): string | undefined {
   // Without an actor: it acknowledged rows before it said where it stands.
-  const isNameless = past.actor === 0;
-  if (past.generation < expected.generation && !isNameless) return undefined;
+  const isNameless = record.actor === 0;
+  if (record.generation < expected.generation && !isNameless) return undefined;
   if (isNameless) {
-    if (compareMarks(past, expected) <= 0) return undefined;
-  } else if (past.generation > expected.generation || past.actor !== expected.actor) {
+    if (compareMarks(record, expected) <= 0) return undefined;
+  } else if (record.generation > expected.generation || record.actor !== expected.actor) {
     return `${peer} remembers a later start of this node than the disk does: it is an older copy, or another one`;
   }
-  if (past.reserved > expected.reserved || compareMarks(past, expected) > 0) {
-    const missing = durationWords(past.time - expected.time);
+  if (record.reserved > expected.reserved || compareMarks(record, expected) > 0) {
+    const missing = durationWords(record.time - expected.time);
     return `the disk ends ${missing} before what ${peer} knows to have been durable: it is an older copy, or lost its last writes`;
   }
   return undefined;

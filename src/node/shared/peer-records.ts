@@ -26,7 +26,7 @@ import { META_PREFIX } from '../../rows/key.ts';
 import type { Stamp } from '../../rows/row.ts';
 import { stampLogical, stampTime } from '../../rows/row.ts';
 import type { DiskRecord } from '../../wire/disk-record-messages.ts';
-import { PAST_BYTES, readDiskRecord, writeDiskRecord } from '../../wire/disk-record-messages.ts';
+import { DISK_RECORD_BYTES, readDiskRecord, writeDiskRecord } from '../../wire/disk-record-messages.ts';
 
 /** What is remembered of a member. */
 class PeerRecord {
@@ -55,7 +55,7 @@ class PeerRecord {
 }
 
 function noteOf(record: PeerRecord): Uint8Array {
-  const writer = new ByteWriter(PAST_BYTES);
+  const writer = new ByteWriter(DISK_RECORD_BYTES);
   writeDiskRecord(writer, record);
   return sealed(writer.view());
 }
@@ -95,7 +95,7 @@ export class PeerRecords {
       const note = storage.get(noteKey(id));
       const body = note === undefined ? undefined : unsealedBody(note);
       // What the first release kept behind the record was for a question that it may ask again.
-      if (body === undefined || body.length < PAST_BYTES) continue;
+      if (body === undefined || body.length < DISK_RECORD_BYTES) continue;
       Object.assign(record, readDiskRecord(new ByteReader(body)));
       record.known = true;
     }

@@ -31,7 +31,7 @@ export interface TellingParts {
   readonly hints: HintHandler;
   readonly repair: RepairHandler;
   readonly horizon: HorizonHandler;
-  readonly past: DiskLossDetector;
+  readonly diskLoss: DiskLossDetector;
   readonly policies: Policies;
   readonly topologyHandler: TopologyHandler;
 }
@@ -56,9 +56,9 @@ export class NodeFacts {
 
   /** Tells gossip of this node: something changed that others wait for. */
   tell(): void {
-    const { context, past, hints, topologyHandler } = this.#parts;
+    const { context, diskLoss, hints, topologyHandler } = this.#parts;
     this.#toldAt = context.now();
-    const { rebuildingSince } = past;
+    const { rebuildingSince } = diskLoss;
     const { epoch, settledEpoch } = topologyHandler;
     context.links.setFacts({
       epoch,
@@ -68,7 +68,7 @@ export class NodeFacts {
     });
   }
 
-  /** The time up to which a member holds no hints, as it says itself; see `HintBook.raiseFloor`. */
+  /** The time up to which a member holds no hints, as it says itself; see `HintBook.hintsClosedUpTo`. */
   hintsClosedUpToOf(member: NodeId): number {
     const { context, hints } = this.#parts;
     if (member === context.self) return hints.hintsClosedUpTo();
@@ -77,9 +77,9 @@ export class NodeFacts {
   }
 
   members(): readonly MemberView[] {
-    const { context, past, topologyHandler } = this.#parts;
+    const { context, diskLoss, topologyHandler } = this.#parts;
     const { topology, links } = context;
-    const { rebuildingSince } = past;
+    const { rebuildingSince } = diskLoss;
     const { epoch, settledEpoch } = topologyHandler;
     return memberViews(topology.members, links, context.now(), { rebuildingSince, epoch, settledEpoch });
   }
@@ -103,7 +103,7 @@ export class NodeFacts {
 
   /** @param node the node itself, as those see it who ask. */
   status(node: NodeApi): NodeStatus {
-    const { context, storage, hints, repair, horizon, past, policies } = this.#parts;
+    const { context, storage, hints, repair, horizon, diskLoss, policies } = this.#parts;
     const { links, replica, siblings, unsafeUpdates, limits } = context;
     return nodeStatus({
       node,
@@ -115,7 +115,7 @@ export class NodeFacts {
       hasOpenRecords: context.records.areOpen,
       clockOffsetOf: (id) => links.clockOffsetOf(id, context.now(), context.wall()),
       hints: hints.status(),
-      past: past.figures(),
+      past: diskLoss.figures(),
       repair: repair.status(),
       horizon: horizon.status,
       differenceAgeMs: (member) => repair.lagMs(member.id),

@@ -43,7 +43,7 @@ import {
 import type { TopologyDone } from '../api/api.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
-import { PAST_WAIT_MS } from '../recovery/disk-loss-detector.ts';
+import { DISK_RECORD_WAIT_MS } from '../recovery/disk-loss-detector.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { type Coming, GracefulLeave } from './graceful-leave.ts';
 import { TopologyDriver } from './topology-driver.ts';
@@ -221,7 +221,7 @@ export class TopologyHandler implements FamilyHandler {
     if (!this.#isAllHeard(waitedMs)) return;
     const ahead = this.#watch.epochMax - this.#epoch;
     // One epoch behind is no harm; but it hardly takes any time to learn it.
-    if (ahead <= 0 || (ahead === 1 && waitedMs >= 3 * PAST_WAIT_MS)) this.#finish(undefined);
+    if (ahead <= 0 || (ahead === 1 && waitedMs >= 3 * DISK_RECORD_WAIT_MS)) this.#finish(undefined);
   }
 
   #isAllHeard(waitedMs: number): boolean {
@@ -234,7 +234,7 @@ export class TopologyHandler implements FamilyHandler {
     }
     // Without an epoch of one's own to go by, one that is out of date by years is no choice.
     if (this.#isDamaged && !all && !this.#watch.isAnyHeard) return false;
-    return all || (connected && waitedMs >= PAST_WAIT_MS) || waitedMs >= 3 * PAST_WAIT_MS;
+    return all || (connected && waitedMs >= DISK_RECORD_WAIT_MS) || waitedMs >= 3 * DISK_RECORD_WAIT_MS;
   }
 
   #finish(error: CodedError | undefined): void {

@@ -40,7 +40,7 @@ function lastFrame(cluster: PumpedCluster, from: string, to: string): Uint8Array
 const farAhead = encodeStamp({ time: 2_000_000_000_000, logical: 0, actor: 9, counter: 9 });
 
 describe('a peer that lies', () => {
-  test('a READ_FLOOR far ahead of our clock does not kill our data', () => {
+  test('a READ_FLUSHED_UP_TO far ahead of our clock does not kill our data', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'v');

@@ -1,13 +1,13 @@
-/** Messages about the past of disks: there and back, and cut short. */
+/** Messages about what disks hold: there and back, and cut short. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { ByteReader, ByteWriter } from '../../../src/base/bytes.ts';
 import type { DiskRecord } from '../../../src/wire/disk-record-messages.ts';
 import {
-  PAST_ASK,
-  PAST_MARK,
-  PAST_TELL,
+  DISK_RECORD_ASK,
+  DISK_RECORD_MARK,
+  DISK_RECORD_TELL,
   readDiskRecord,
   readDiskRecordTell,
   writeDiskRecordAsk,
@@ -15,14 +15,14 @@ import {
   writeDiskRecordTell,
 } from '../../../src/wire/disk-record-messages.ts';
 
-const past: DiskRecord = {
+const record: DiskRecord = {
   generation: 3,
   actor: 0xffff_ffff_fffe,
   reserved: 2 ** 40,
   time: 1_700_000_000_123,
   logical: 0xfffe,
 };
-const floor = Uint8Array.from({ length: 20 }, (_, i) => i);
+const flushedUpTo = Uint8Array.from({ length: 20 }, (_, i) => i);
 
 function read(write: (writer: ByteWriter) => void): {
   type: number;
@@ -37,25 +37,25 @@ function read(write: (writer: ByteWriter) => void): {
   return { type: body.u8(), id: body.u32(), body, bytes };
 }
 
-describe('messages about the past', () => {
+describe('messages about disk records', () => {
   test('are read as they were written, to the last byte', () => {
     const ask = read((writer) => writeDiskRecordAsk(writer, 7));
-    assert.deepEqual([ask.type, ask.id, ask.body.remaining], [PAST_ASK, 7, 0]);
-    const known = read((writer) => writeDiskRecordTell(writer, 8, floor, past));
-    assert.deepEqual([known.type, known.id], [PAST_TELL, 8]);
-    assert.deepEqual(readDiskRecordTell(known.body), { flushedUpTo: floor, past });
+    assert.deepEqual([ask.type, ask.id, ask.body.remaining], [DISK_RECORD_ASK, 7, 0]);
+    const known = read((writer) => writeDiskRecordTell(writer, 8, flushedUpTo, record));
+    assert.deepEqual([known.type, known.id], [DISK_RECORD_TELL, 8]);
+    assert.deepEqual(readDiskRecordTell(known.body), { flushedUpTo, record });
     assert.equal(known.body.remaining, 0);
-    const stranger = read((writer) => writeDiskRecordTell(writer, 9, floor, undefined));
-    assert.deepEqual(readDiskRecordTell(stranger.body), { flushedUpTo: floor, past: undefined });
+    const stranger = read((writer) => writeDiskRecordTell(writer, 9, flushedUpTo, undefined));
+    assert.deepEqual(readDiskRecordTell(stranger.body), { flushedUpTo, record: undefined });
     assert.equal(stranger.body.remaining, 0);
-    const mark = read((writer) => writeDiskRecordMark(writer, past));
-    assert.equal(mark.type, PAST_MARK);
-    assert.deepEqual(readDiskRecord(mark.body), past);
+    const mark = read((writer) => writeDiskRecordMark(writer, record));
+    assert.equal(mark.type, DISK_RECORD_MARK);
+    assert.deepEqual(readDiskRecord(mark.body), record);
     assert.equal(mark.body.remaining, 0);
   });
 
   test('cut short anywhere they are an error of the protocol', () => {
-    const { bytes } = read((writer) => writeDiskRecordTell(writer, 8, floor, past));
+    const { bytes } = read((writer) => writeDiskRecordTell(writer, 8, flushedUpTo, record));
     for (let end = 5; end < bytes.length; end++) {
       assert.throws(() => readDiskRecordTell(new ByteReader(bytes, 5, end)), { code: 'protocol' });
     }
