@@ -334,7 +334,7 @@ export class DiskLossDetector implements FamilyHandler {
 
   /**
    * Members came and went. Who goes is not waited for any more. Who comes is asked like everybody else, unless it told
-   * this run of the process before it went, or all told already: then this disk is known to be the one this node had, so
+   * this run of the process before it went, or all told already and nothing is missing: then this disk is known to be the one this node had, so
    * it knows every epoch that an earlier run knew, and none of those can have met the newcomer.
    */
   topologyChanged(before: Topology, topology: Topology): void {
@@ -343,7 +343,8 @@ export class DiskLossDetector implements FamilyHandler {
     this.#rebuild.topologyComing(before, topology);
     this.#rebuild.topologyChanged(topology);
     const wasOnlyMember = this.#answers.size === 0;
-    const areStrangers = this.#phase !== 'asking' && !wasOnlyMember && this.#answers.unheard === 0;
+    const isSure = this.#phase !== 'asking' && this.#answers.unheard === 0 && readiness.reason !== 'lost';
+    const areStrangers = isSure && !wasOnlyMember;
     const { came, isChanged } = this.#answers.follow(links.all());
     for (const answer of came) {
       if (areStrangers) answer.expected = undefined;
