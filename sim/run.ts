@@ -35,7 +35,7 @@ import type { Plan } from './plan.ts';
 import { Recovery } from './recovery.ts';
 import { Schedule } from './schedule.ts';
 import { Trace, type TraceSink } from './trace.ts';
-import { keyOf, SIM_UPDATES, Workload } from './workload.ts';
+import { hasTwins, keyOf, SIM_UPDATES, twinOf, Workload } from './workload.ts';
 
 /** The real node. */
 export const NODE_FACTORY: NodeFactory = (options, ports) => new Node(options, ports);
@@ -388,13 +388,15 @@ class Run {
   }
 
   #readCounter(key: number, index: number, policy: Policy, mustSucceed: boolean): void {
-    const name = keyOf('incr', key);
-    this.#cluster.input(this.#cluster.machines[index]!, (node) =>
-      node.read(name, { policy, timeoutMs: FINAL_TIMEOUT_MS }, (error) => {
-        if (!error || !mustSucceed) return;
-        this.#cluster.faults.push(`after healing a read of ${name} at R=N failed: ${error.message}`);
-      }),
-    );
+    const counter = keyOf('incr', key);
+    for (const name of hasTwins(this.#plan) ? [counter, twinOf(counter)] : [counter]) {
+      this.#cluster.input(this.#cluster.machines[index]!, (node) =>
+        node.read(name, { policy, timeoutMs: FINAL_TIMEOUT_MS }, (error) => {
+          if (!error || !mustSucceed) return;
+          this.#cluster.faults.push(`after healing a read of ${name} at R=N failed: ${error.message}`);
+        }),
+      );
+    }
   }
 
   /** Lists the whole cluster's keys in small pages from one node, and counts them from another. */
