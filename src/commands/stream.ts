@@ -282,7 +282,7 @@ export class Stream {
 
   /** @param isOwn the id was made here, so that another node may make the same one */
   add(id: StreamId, fields: readonly Uint8Array[], isOwn: boolean): void {
-    const writer = isOwn ? u64Text(BigInt(this.#values.mark().actor)).slice(2) : '';
+    const writer = isOwn ? this.#ownWriter() : '';
     const facts = this.#factsAt(`m${writer}`);
     const value = encoded((own) => {
       for (const field of fields) own.blob(field);
@@ -290,6 +290,16 @@ export class Stream {
     });
     this.#values.set(`e${id}${writer}`, value);
     this.#setFacts(`m${writer}`, { ...facts, lastId: id, entriesAdded: facts.entriesAdded + 1 });
+  }
+
+  /**
+   * This node as a writer: its actor, and when it began. One that finds nothing of itself begins anew, for it may have added entries all
+   * the same, as a stand-in that has handed them over: a group that is given the later ones must not take those for given.
+   */
+  #ownWriter(): ByteString {
+    const { actor, time } = this.#values.mark();
+    const own = u64Text(BigInt(actor)).slice(2);
+    return this.#names(`m${own}`).at(-1)?.slice(1) ?? own + u64Text(BigInt(time)).slice(2);
   }
 
   remove({ name }: Entry): void {

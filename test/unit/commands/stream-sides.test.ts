@@ -21,6 +21,8 @@ class Side {
   row: Row | undefined;
   readonly #actor: number;
   #counter = 0;
+  /** Each time it did, its writes have the marks of another actor, as those of a stand-in. */
+  #handedOver = 0;
   /** It is to behave as one that lies in several rows. */
   isLarge = false;
 
@@ -32,17 +34,24 @@ class Side {
     const versions = versionsOfRow(this.row);
     const values = new Collection(versions, 0, STAMP_NONE);
     values.kindNew = KIND_STREAM;
-    values.mark = () => ({ time: 1, logical: 0, actor: this.#actor });
+    values.mark = () => ({ time: 100 + this.#counter, logical: 0, actor: this.#actor });
     Object.defineProperty(values, 'hasParts', { value: this.isLarge });
     const result = run(new Stream(values), values);
     const counter = ++this.#counter;
-    const event = { time: 100 + counter, logical: 0, actor: this.#actor, counter };
+    const event = { time: 100 + counter, logical: 0, actor: this.#actor + 100 * this.#handedOver, counter };
     if (values.changes > 0) this.row = values.rowsOfChange(rowKey, versions, versions, event).get(rowKey)!;
     return result;
   }
 
   add(time: number): void {
     this.#change((stream) => stream.add(idOf(BigInt(time), 0n), [bytesOf('f'), bytesOf('v')], true));
+  }
+
+  /** Gives all that it holds to another node, and keeps nothing. */
+  handOver(to: Side): void {
+    to.row = to.row === undefined ? this.row : mergeRows(rowKey, to.row, this.row!);
+    this.row = undefined;
+    this.#handedOver++;
   }
 
   begin(): void {
@@ -184,5 +193,19 @@ describe('a large stream whose parts come in any order', () => {
     const { row } = side;
     assert.deepEqual([side.read(9), side.gaps], [[], 16]);
     assert.equal(side.row, row);
+  });
+});
+
+describe('a stand-in that has handed its entries over', () => {
+  it('adds more, which a group is given there: the earlier ones are given at the replica', () => {
+    const [standIn, replica] = [new Side(1), new Side(2)];
+    standIn.add(10);
+    standIn.handOver(replica);
+    standIn.add(20);
+    standIn.begin();
+    assert.deepEqual(standIn.read(10), [20]);
+    standIn.handOver(replica);
+    assert.deepEqual(replica.read(10), [10]);
+    assert.deepEqual(replica.read(10), []);
   });
 });
