@@ -40,6 +40,8 @@ const STAMP_BYTES = 20;
 const readStampOnly = 1;
 const readStrict = 2;
 const readAsLeader = 4;
+/** Nodes of protocol 5 pass over it. */
+const readHeadEnough = 8;
 const timeoutMaxMs = 0xffff;
 
 /** A request sent on to a replica of its key. `body` is the form of its kind, read by the handler. */
@@ -77,7 +79,7 @@ export interface MessageHandler<Peer> {
   /**
    * Asks for a row; the asker holds `stamp`. With `stampOnly`, any row is answered by its stamp. `strict`: for
    * a linearizable request, which a replica that may have forgotten something must not answer. `asLeader`: the asker
-   * leads the slot, and knows what is in its redo records.
+   * leads the slot, and knows what is in its redo records. `isHeadEnough`: of a row with that stamp the value need not be checked.
    */
   read(
     peer: Peer,
@@ -88,6 +90,7 @@ export interface MessageHandler<Peer> {
     stamp: Uint8Array,
     strict: boolean,
     asLeader: boolean,
+    isHeadEnough: boolean,
   ): void;
   /** "I hold exactly the stamp you sent." */
   readEqual(peer: Peer, id: number): void;
@@ -171,10 +174,12 @@ export function writeRead(
   stamp: Uint8Array,
   strict = false,
   asLeader = false,
+  isHeadEnough = false,
 ): void {
   head(writer, READ, id);
   writer.u16(clampTimeout(timeoutMs));
-  writer.u8((stampOnly ? readStampOnly : 0) | (strict ? readStrict : 0) | (asLeader ? readAsLeader : 0));
+  const flags = (stampOnly ? readStampOnly : 0) | (strict ? readStrict : 0) | (asLeader ? readAsLeader : 0);
+  writer.u8(flags | (isHeadEnough ? readHeadEnough : 0));
   writer.text(rowKey);
   writer.raw(stamp);
 }
@@ -347,7 +352,18 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
       const stamp = reader.raw(STAMP_BYTES);
       const stampOnly = (flags & readStampOnly) !== 0;
       const strict = (flags & readStrict) !== 0;
-      handler.read(peer, id, timeoutMs, stampOnly, rowKey, stamp, strict, (flags & readAsLeader) !== 0);
+      const asLeader = (flags & readAsLeader) !== 0;
+      handler.read(
+        peer,
+        id,
+        timeoutMs,
+        stampOnly,
+        rowKey,
+        stamp,
+        strict,
+        asLeader,
+        (flags & readHeadEnough) !== 0,
+      );
       return;
     }
     case READ_EQUAL:

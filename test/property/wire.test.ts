@@ -71,7 +71,11 @@ const scanRow = fc.record(
 );
 
 const anyMessage: fc.Arbitrary<Sent> = fc.oneof(
-  message('read', [u32, timeout, fc.boolean(), text, stamp, fc.boolean(), fc.boolean()], wire.writeRead),
+  message(
+    'read',
+    [u32, timeout, fc.boolean(), text, stamp, fc.boolean(), fc.boolean(), fc.boolean()],
+    wire.writeRead,
+  ),
   message('readEqual', [u32], wire.writeReadEqual),
   message('readStamp', [u32, stamp], wire.writeReadStamp),
   message('readRow', [u32, bytes, u48], wire.writeReadRow),

@@ -194,6 +194,7 @@ export class PeerHandler implements MessageHandler<Link> {
     stamp: Uint8Array,
     strict: boolean,
     asLeader: boolean,
+    isHeadEnough: boolean,
   ): void {
     if (!isRowKey(rowKey)) throw new CodedError('protocol', 'none', 'a READ of no row key');
     const { readiness, plans, records, replica } = this.#context;
@@ -218,7 +219,7 @@ export class PeerHandler implements MessageHandler<Link> {
       return;
     } else if (plan.selfIsReplica || strict) {
       // Mostly both have the same, and its value need not be read.
-      if (replica.holdsStamp(rowKey, stamp)) owed.local(undefined, stamp, undefined);
+      if (isHeadEnough && replica.holdsStamp(rowKey, stamp)) owed.local(undefined, stamp, undefined);
       else replica.read(rowKey, owed);
     } else {
       // In the epoch before, this node may have been a stand-in.

@@ -293,6 +293,8 @@ export class ReadFlight extends Flight implements ReadWaiter {
       this.#stampSent,
       isLinearizable(this.policy, context.n),
       this.#asLeader,
+      // Who asks all replicas has each of them check its copy.
+      this.policy.r < context.n,
     );
     return true;
   }
