@@ -40,8 +40,9 @@ describe('caches in simulated clusters', () => {
     });
   }
 
-  it('do not where a replica that is back says nothing', async () => {
-    const run = await runnerWithBug('returned-replica-unsaid');
-    assert.ok([24, 31, 43, 48].some((seed) => judged(seed, oneCopy, run).findings.length > 0));
+  it('do not where a replica that learns late says nothing', async () => {
+    const run = await runnerWithBug('coordinator-tells-alone');
+    const seeds = Array.from({ length: 40 }, (_, at) => at + 1);
+    assert.ok(seeds.some((seed) => judged(seed, oneAnswer, run).findings.length > 0));
   });
 });

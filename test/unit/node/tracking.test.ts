@@ -97,6 +97,25 @@ describe('tracking', () => {
     });
   }
 
+  for (const bug of [undefined, 'returned-replica-unsaid']) {
+    it(`tells to drop what a stand-in answered for a replica that was starting${bug ? `, unless ${bug}` : ''}`, async () => {
+      const cluster = new PumpedCluster({ ...quick, nodes: 4, replicas: 1, ...(await nodesWith(bug)) });
+      const key = cluster.keyOf('n2');
+      cluster.mustWrite('n1', key, 'v');
+      const cache = cacheAt(cluster, 'n1');
+      // It is reached, and waits a second for the word of the other one.
+      cluster.kill('n3');
+      cluster.kill('n2');
+      cluster.restart('n2');
+      cluster.advance(200, 50);
+      keep(cluster, cache, key, undefined);
+      cluster.advance(2000, 50);
+      assert.equal(cluster.mustRead('n1', key), 'v');
+      assert.equal(cache.kept.has(key), bug !== undefined);
+      cluster.finish();
+    });
+  }
+
   it('tells to drop everything after a flush, a lost peer, and another epoch', () => {
     const cluster = new PumpedCluster();
     const cache = cacheAt(cluster, 'n1');
