@@ -158,19 +158,22 @@ class Judge {
     if (this.#removedBy(op).includes(added.id)) return true;
     const before = isKnown ? op.told?.before : undefined;
     // Whoever took something of a set or list, and was not told what, is counted in `#judgeLost`.
-    if (isTake(op)) return !isKnown && this.#isNamed;
+    if (isTake(op)) return this.#isNamed && (!isKnown || this.#standsFor(op.told!.given, added));
     if (this.#isNamed) {
       const own = added.collection!.name;
       if (deed !== 'clear' && name !== own) return false;
-      if (before === undefined) return true;
-      // Of several that were written at once one is shown, and all go. Not if `added` had replaced what is shown.
-      const shown = before.find((one) => one.name === own);
-      return shown !== undefined && !this.#removedBy(added).includes(shown.id);
+      return before === undefined || this.#standsFor(before, added);
     }
     if (deed === 'clear') return before === undefined;
     if (deed !== 'remove') return false;
     if (this.#isStream) return before === undefined;
     return !isKnown && op.target === added.id;
+  }
+
+  /** Of several values of a name that were written at once one is shown, and all go. Not if `added` had replaced what is shown. */
+  #standsFor(elements: readonly Element[], added: OpRecord): boolean {
+    const shown = elements.find((one) => one.name === added.collection!.name);
+    return shown !== undefined && !this.#removedBy(added).includes(shown.id);
   }
 
   /** Whether a flush may have ended it. */

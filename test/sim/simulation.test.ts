@@ -57,6 +57,12 @@ describe('plans', () => {
 });
 
 describe('runs', () => {
+  it('that an oracle once misjudged have no findings', () => {
+    // A damaged twin of a counter that nobody read; a pop that took two values of one name.
+    for (const seed of [10_000_153, 11_000_505])
+      assert.deepEqual(runPlan(drawPlan(seed)).findings, [], `seed ${seed}`);
+  });
+
   it('are the same to the byte for the same plan, in this process and in another', () => {
     const hashes: string[] = [];
     for (let seed = 501; seed <= 505; seed++) {
