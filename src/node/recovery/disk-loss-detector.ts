@@ -334,8 +334,8 @@ export class DiskLossDetector implements FamilyHandler {
 
   /**
    * Members came and went. Who goes is not waited for any more. Who comes is asked like everybody else, unless it told
-   * this run of the process before it went, or all told already and nothing is missing: then this disk is known to be the one this node had, so
-   * it knows every epoch that an earlier run knew, and none of those can have met the newcomer.
+   * this run of the process before it went, or all told already and nothing is missing: then this disk is known to be the
+   * one this node had, so it knows every epoch that an earlier run knew, and none of those can have met the newcomer.
    */
   topologyChanged(before: Topology, topology: Topology): void {
     const { identity, readiness, links, replica } = this.#context;
