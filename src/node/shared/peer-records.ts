@@ -11,7 +11,7 @@
  * that is always of an earlier start. The first release acknowledges rows before that: therefore a member is told what
  * was known when its first frame came.
  *
- * Records that changed are stored within 50 ms, since a process that ends forgets the rest; at once when they are new or more
+ * Records that changed are stored at the detector's next tick, since a process that ends forgets the rest; at once when they are new or more
  * counters are reserved.
  */
 
