@@ -11,6 +11,7 @@ import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { Prng } from '../../src/base/prng.ts';
+import { allocateYoung } from '../../src/main/collector.ts';
 import type { NodeId } from '../../src/ports/transport.ts';
 
 const own = fileURLToPath(new URL('../..', import.meta.url));
@@ -27,6 +28,7 @@ const { values } = parseArgs({
     slices: { type: 'string', default: '16' },
   },
 });
+allocateYoung();
 const keys = Number(values.keys);
 const random = new Prng(1);
 const below = (end: number): number => random.u32() % end;

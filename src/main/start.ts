@@ -9,7 +9,7 @@
 import { SystemClock } from '../adapters/clock.ts';
 import { FoldedLog } from '../adapters/folded-log.ts';
 import { PinoLog } from '../adapters/pino-log.ts';
-import { collectByGrowth } from './collector.ts';
+import { allocateYoung, collectByGrowth } from './collector.ts';
 import { loadConfig, type NodeConfig, problemLines } from './config.ts';
 import type { Problem, Sources } from './config-sources.ts';
 import type { Departure } from './departure.ts';
@@ -45,6 +45,7 @@ export async function runStart(options: StartOptions): Promise<void> {
     return;
   }
   const { config } = loaded;
+  allocateYoung();
   if (config.storage.engine !== 'memory') collectByGrowth();
   const log = await openLog(config);
   for (const warning of loaded.warnings) log.write('warn', 'config-warning', { warning });

@@ -26,3 +26,36 @@ it('a process that holds 64 MiB of buffers and replaces them 20 times stays far 
   assert.ok(isSet, 'another V8: measure whether the flags still help, and name its version');
   assert.ok(most < 640, `${most} MiB at a time`);
 });
+
+it('objects are young when they are made, though a burst of their kind lived long', () => {
+  const run = (call: string): string => {
+    const program = `
+      import { allocateYoung } from '${new URL('../../../src/main/collector.ts', import.meta.url)}';
+      ${call}
+      const make = (id) => ({ id });
+      %PrepareFunctionForOptimization(make);
+      const burst = [];
+      for (let id = 0; id < 1_000_000; id++) burst.push(make(id));
+      %OptimizeFunctionOnNextCall(make);
+      console.log(%InYoungGeneration(make(0)), burst.length);`;
+    const flags = [
+      '--allow-natives-syntax',
+      '--no-concurrent-recompilation',
+      '--no-maglev',
+      '--single-threaded-gc',
+    ];
+    const young = ['--min-semi-space-size=1', '--max-semi-space-size=1'];
+    const { stdout, stderr } = spawnSync(
+      process.execPath,
+      [...flags, ...young, '--input-type=module', '-e', program],
+      {
+        encoding: 'utf8',
+        env: { ...process.env, FORCE_COLOR: undefined },
+      },
+    );
+    assert.equal(stderr, '');
+    return stdout;
+  };
+  assert.equal(run(''), 'false 1000000\n');
+  assert.equal(run('allocateYoung();'), 'true 1000000\n');
+});
