@@ -83,4 +83,16 @@ export const COLLECTION_BUGS: readonly PlantedBug[] = [
       },
     ],
   },
+  {
+    name: 'guarded-actor-kept',
+    bug: 'a coordinator goes on as the actor of a change that another replica holds, and it lacks',
+    patches: [
+      {
+        file: 'src/node/shared/sibling-composer.ts',
+        sound: `guardedMissed(): void {
+    this.#guarded = undefined;`,
+        broken: 'guardedMissed(): void {',
+      },
+    ],
+  },
 ];

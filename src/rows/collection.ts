@@ -307,6 +307,7 @@ export class Collection {
    * The rows after these changes, by a write of which `event` is the mark; the head comes last. They cannot be taken back any more.
    * @param seen what this was made from: of that the changes replace what they touched
    * @param held what the writer holds of the head
+   * @param bases is given the stamps of the rows that parts are made from
    * @throws CodedError if a part is gone that was here
    */
   rowsOfChange(
@@ -315,6 +316,7 @@ export class Collection {
     held: RowVersions,
     event: WriteEvent,
     prune: Prune = unpruned,
+    bases?: Map<RowKey, Stamp>,
   ): Map<RowKey, Row> {
     const layout = this.#layout;
     const rows: Map<RowKey, Row> = new Map();
@@ -334,6 +336,8 @@ export class Collection {
     for (const [part, entries] of placed) {
       const own = rowKey + part.element;
       const before = layout.versionsOf(part);
+      // Only of one with values is it sure that its row is the one that was laid on.
+      if (part.entries.length > 0) bases?.set(own, part.stamp);
       const next = entries.map((entry) => this.#sibling(entry, event));
       const row = rowOfVersions(own, prune(own, changeIn(before, before, event, keeps, next)))!;
       rows.set(own, row);
@@ -361,6 +365,12 @@ export class Collection {
     this.#steps = [];
     this.#isAllShown = false;
     return rows;
+  }
+
+  /** Whether it is one row before these changes and after them: then nobody keeps it in mind. @param seen what it was made from */
+  staysSmall(seen: RowVersions): boolean {
+    if (this.hasParts || this.#bytes > this.#partLimits.headBytes) return false;
+    return !seen.siblings.some(({ name = '' }) => isSeriesName(name));
   }
 
   /** The names that were changed, and the entry that each had. */

@@ -17,7 +17,7 @@ import {
   STAMP_NONE,
   type Stamp,
 } from '../../rows/row.ts';
-import { isMade } from '../../rows/siblings.ts';
+import { isMade, isSiblingsRow } from '../../rows/siblings.ts';
 import { GUARDED, type GuardedKey, OVER, readGuarded } from '../../wire/guard-messages.ts';
 import { FAMILY_GUARDED, writeReadEqual, writeReadStamp, writeRefused } from '../../wire/messages.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
@@ -96,9 +96,9 @@ export class GuardHandler implements FamilyHandler {
     }
     const owed = new OwedStored(context, link, id);
     const waiter = written.length === 1 ? owed : new AllStored(written.length, owed);
-    for (const { rowKey, row } of written) {
+    for (const { rowKey, base, row } of written) {
       observeRow(context, row!);
-      context.replica.merge(rowKey, row!, waiter);
+      context.replica.merge(rowKey, row!, waiter, 'request', isSiblingsRow(row!) ? base : undefined);
     }
   }
 }

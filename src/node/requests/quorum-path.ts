@@ -6,9 +6,9 @@ import { type Plan, reachableNodes, reachableOthers } from '../../coordinator/pl
 import { type Policy, quorumOf } from '../../coordinator/policy.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Collection } from '../../rows/collection.ts';
-import type { RowKey } from '../../rows/key.ts';
 import { BODY_TOMBSTONE, encodeRow, type Row, rowStamp, STAMP_NONE, type Stamp } from '../../rows/row.ts';
 import type { NodeContext } from '../shared/context.ts';
+import type { ChangedRows } from '../shared/sibling-composer.ts';
 import { type GuardedDone, GuardedFlight } from './guarded-flight.ts';
 import { OwnRead } from './own-read.ts';
 import { knowGuards } from './protocol-5.ts';
@@ -16,8 +16,15 @@ import { ReadFlight } from './read-flight.ts';
 import { endAll, outcomeOfAll, type RoundPath, type WrittenDone } from './round-path.ts';
 import { vectorPruner } from './vector-pruning.ts';
 import type { KeyState, Outcome } from './view.ts';
-import { WriteFlight, type WriteRequest } from './write-flight.ts';
+import { WriteFlight } from './write-flight.ts';
 import { nextStamp } from './write-parts.ts';
+
+/** The row that a round made of a key. */
+interface Made {
+  readonly row: Row;
+  /** Of a collection: see `WriteRequest.over`. */
+  readonly over: Stamp | undefined;
+}
 
 /**
  * Where a read asks two replicas, the round runs on the own copy, and what it made goes to another replica on the condition that
@@ -41,6 +48,10 @@ export class QuorumPath implements RoundPath {
     return this.#deadline;
   }
 
+  get #plan(): Plan {
+    return this.#context.plans.of(this.#slot);
+  }
+
   begin(done: (error: CodedError | undefined) => void): void {
     this.#unchecked = [];
     done(undefined);
@@ -53,7 +64,7 @@ export class QuorumPath implements RoundPath {
   read(state: KeyState, done: (error: CodedError | undefined) => void): void {
     const context = this.#context;
     const { rowKey, policy } = state;
-    const plan = context.plans.of(this.#slot);
+    const plan = this.#plan;
     const mayLookHere = this.#mayLookHere(policy, plan);
     if (mayLookHere && this.#lookNow(state)) {
       if (quorumOf(policy.r, plan.replicas.length) > 1) this.#unchecked.push(state);
@@ -77,7 +88,7 @@ export class QuorumPath implements RoundPath {
 
   ask(state: KeyState, done: (error: CodedError | undefined) => void): void {
     const { rowKey, policy } = state;
-    const plan = this.#context.plans.of(this.#slot);
+    const plan = this.#plan;
     const request = { rowKey, plan, policy, deadline: this.#deadline };
     new ReadFlight(this.#context, request, (error, row, stamp) => {
       state.row = row;
@@ -127,124 +138,160 @@ export class QuorumPath implements RoundPath {
       return;
     }
     const failed = (error: CodedError): void => endAll(states, { error, progress: undefined }, done);
-    let rows: readonly Row[] | undefined;
+    let made: readonly Made[] | undefined;
     try {
-      rows = this.#rowsOf(states);
+      if (this.#mayGoFirst(states)) made = states.map((state) => this.#make(state));
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       failed(new CodedError(error.code, 'fail', error.message));
       return;
     }
-    this.#guard(states, rows, (outcome) => {
+    this.#guard(states, made, (outcome) => {
       if (outcome === 'again') done('again');
-      else if (outcome instanceof CodedError) failed(outcome);
-      else this.#write(states, rows, outcome.by, done);
+      else if (outcome instanceof CodedError) {
+        if (made !== undefined && states.some(isOfCollection)) this.#context.siblings.guardedMissed();
+        failed(outcome);
+      } else this.#write(states, made, outcome.by, done);
     });
   }
 
   /**
-   * What the round made of the keys. Undefined where another replica may not have it first: siblings are durable here before anybody
-   * else hears of them; where too few can be reached nobody is to take anything; and where a copy counts once a disk has it, two
-   * disks one after the other would take longer than another message.
+   * Whether another replica may have the rows first. Siblings are durable here before anybody else hears of them; a large collection
+   * is kept in mind, and could not be put back after a no; where too few can be reached nobody is to take anything; and where a copy
+   * counts once a disk has it, two disks one after the other would take longer than another message.
    */
-  #rowsOf(states: readonly KeyState[]): readonly Row[] | undefined {
+  #mayGoFirst(states: readonly KeyState[]): boolean {
     const context = this.#context;
-    const plan = context.plans.of(this.#slot);
-    const isFitting = ({ seen, written, policy: { w } }: KeyState): boolean =>
-      seen === undefined &&
-      written!.collection === undefined &&
-      reachableNodes(plan, true) >= quorumOf(w, plan.replicas.length) &&
-      reachableOthers(plan, true) >= quorumOf(w, plan.otherLength);
-    if (context.replica.waitsForDisk || !states.every(isFitting)) return undefined;
-    return states.map(({ rowKey, written }) => {
-      return encodeRow(rowKey, written!.body!, nextStamp(context, 'takes no writes', 'written'));
+    if (context.replica.waitsForDisk) return false;
+    const plan = this.#plan;
+    return states.every((state) => {
+      const { w } = state.policy;
+      const { collection } = state.written!;
+      if (reachableNodes(plan, true) < quorumOf(w, plan.replicas.length)) return false;
+      if (reachableOthers(plan, true) < quorumOf(w, plan.otherLength)) return false;
+      if (collection === undefined) return state.seen === undefined;
+      const { versions } = state;
+      return (
+        plan.selfIsReplica &&
+        collection.staysSmall(versions) &&
+        context.siblings.mayGuard(context, versions.vector)
+      );
     });
   }
 
-  /** @param rows what is to be held of the keys, if anything */
-  #guard(states: readonly KeyState[], rows: readonly Row[] | undefined, done: GuardedDone): void {
+  /** @throws CodedError */
+  #make(state: KeyState): Made {
+    const { rowKey } = state;
+    const { body, collection } = state.written!;
+    if (collection === undefined) {
+      const stamp = nextStamp(this.#context, 'takes no writes', 'written');
+      return { row: encodeRow(rowKey, body!, stamp), over: undefined };
+    }
+    // It may have been a large one.
+    this.#context.collections.forget(rowKey);
+    const { rows, bases } = this.#rowsOfChange(state, collection, true);
+    return { row: rows.get(rowKey)!, over: bases.get(rowKey) };
+  }
+
+  /** @throws CodedError */
+  #rowsOfChange(
+    { rowKey, row, versions }: KeyState,
+    collection: Collection,
+    isGuarded: boolean,
+  ): ChangedRows {
+    const context = this.#context;
+    const stamp = nextStamp(context, 'takes no writes', 'written');
+    const change = { collection, row, seen: versions, prune: vectorPruner(context), isGuarded };
+    return context.siblings.composeChange(context, rowKey, change, stamp, this.#plan.replicas);
+  }
+
+  /** @param made what is to be held of the keys, if anything */
+  #guard(states: readonly KeyState[], made: readonly Made[] | undefined, done: GuardedDone): void {
     const keys = states.map(({ rowKey, stamp = STAMP_NONE }, at) => ({
       rowKey,
       base: stamp,
-      row: rows?.[at],
+      row: made?.[at]?.row,
     }));
     for (const state of this.#unchecked) {
       if (states.includes(state)) continue;
       keys.push({ rowKey: state.rowKey, base: state.stamp ?? STAMP_NONE, row: undefined });
     }
-    const plan = this.#context.plans.of(this.#slot);
+    const plan = this.#plan;
     new GuardedFlight(this.#context, plan, keys, this.#deadline, (outcome) => {
       this.#asksFirst ||= outcome === 'again';
       done(outcome);
     }).start();
   }
 
-  /** Each key on its own, and yet in one frame. */
+  /** Each key on its own, and yet in one frame. @param by who holds what was made already */
   #write(
     states: readonly KeyState[],
-    rows: readonly Row[] | undefined,
+    made: readonly Made[] | undefined,
     by: NodeId | undefined,
     done: WrittenDone,
   ): void {
     const context = this.#context;
-    const plan = context.plans.of(this.#slot);
     let left = states.length;
-    const heard = (state: KeyState, outcome: Outcome): void => {
+    const heard: Heard = (state, outcome) => {
       state.outcome = outcome;
       if (--left === 0) done();
     };
     context.links.together(() => {
       for (let at = 0; at < states.length; at++) {
         const state = states[at]!;
-        const { rowKey, policy } = state;
         const { body = BODY_TOMBSTONE, collection } = state.written!;
-        const seen = collection === undefined ? state.seen : contextOf(state.versions);
-        const taken = rows === undefined || by === undefined ? undefined : { row: rows[at]!, by };
-        const request = { rowKey, body, plan, policy, deadline: this.#deadline, seen, taken };
-        if (collection !== undefined) this.#writeCollection(state, collection, request, heard);
-        else
+        if (made !== undefined) this.#writeTaken(state, made[at]!, by!, heard);
+        else if (collection !== undefined) this.#writeCollection(state, collection, heard);
+        else {
+          const { rowKey, policy, seen } = state;
+          const request = { rowKey, body, plan: this.#plan, policy, deadline: this.#deadline, seen };
           new WriteFlight(context, request, (error, progress) => heard(state, { error, progress })).start(
             true,
           );
+        }
       }
     });
   }
 
-  /** Each row on its own. */
-  #writeCollection(
-    state: KeyState,
-    collection: Collection,
-    request: WriteRequest,
-    heard: (state: KeyState, outcome: Outcome) => void,
-  ): void {
+  /** Brings to this node and the rest a row that one replica has taken. */
+  #writeTaken(state: KeyState, { row, over }: Made, by: NodeId, heard: Heard): void {
     const context = this.#context;
-    const { rowKey, row: before, versions } = state;
-    let rows: ReadonlyMap<RowKey, Row>;
-    let base: Stamp | undefined;
+    const { rowKey, policy } = state;
+    const missed = isOfCollection(state) ? (): void => context.siblings.guardedMissed() : undefined;
+    const taken = { row, by, missed };
+    const [body, plan, deadline] = [BODY_TOMBSTONE, this.#plan, this.#deadline];
+    new WriteFlight(
+      context,
+      { rowKey, body, plan, policy, deadline, seen: undefined, over, taken },
+      (error, progress) => {
+        if (error !== undefined) missed?.();
+        heard(state, { error, progress });
+      },
+    ).start(true);
+  }
+
+  /** Each row on its own, and here first. */
+  #writeCollection(state: KeyState, collection: Collection, heard: Heard): void {
+    const context = this.#context;
+    const { rowKey, policy } = state;
+    let changed: ChangedRows;
     try {
-      const stamp = nextStamp(context, 'takes no writes', 'written');
-      const change = { collection, row: before, seen: versions, prune: vectorPruner(context) };
-      ({ rows, base } = context.siblings.composeChange(
-        context,
-        rowKey,
-        change,
-        stamp,
-        request.plan.replicas,
-      ));
+      changed = this.#rowsOfChange(state, collection, false);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       context.collections.forget(rowKey);
       heard(state, { error: new CodedError(error.code, 'fail', error.message), progress: undefined });
       return;
     }
+    const { rows, bases } = changed;
     context.collections.wrote(rowKey, collection, rows.get(rowKey)!);
-    const { body, plan, policy, deadline, seen } = request;
+    const [body, plan, deadline] = [BODY_TOMBSTONE, this.#plan, this.#deadline];
+    const seen = contextOf(state.versions);
     const ended: Outcome[] = [];
     for (const [own, row] of rows) {
-      const over = own === rowKey ? base : undefined;
       new WriteFlight(
         context,
-        { rowKey: own, body, plan, policy, deadline, seen, row, over },
+        { rowKey: own, body, plan, policy, deadline, seen, row, over: bases.get(own) },
         (error, progress) => {
           if (error !== undefined) context.collections.forget(rowKey);
           ended.push({ error, progress });
@@ -253,4 +300,10 @@ export class QuorumPath implements RoundPath {
       ).start(true);
     }
   }
+}
+
+type Heard = (state: KeyState, outcome: Outcome) => void;
+
+function isOfCollection({ written }: KeyState): boolean {
+  return written!.collection !== undefined;
 }

@@ -78,6 +78,8 @@ export interface WriteRequest {
 export interface TakenRow {
   readonly row: Row;
   readonly by: NodeId;
+  /** Called if this node's own replica does not take it. */
+  readonly missed?: (() => void) | undefined;
 }
 
 export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
@@ -217,7 +219,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
       this.#tracker.storedBy(this.#taken.by);
     }
     this.#sendToOthers(row);
-    if (plan.selfIsTarget) context.replica.merge(this.#rowKey, row, this);
+    if (plan.selfIsTarget) context.replica.merge(this.#rowKey, row, this, 'request', this.#over);
     this.#advance(this.#tracker.state);
   }
 
@@ -340,6 +342,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
 
   /** Our own copy is durable, or could not be made so. */
   stored(error: CodedError | undefined): void {
+    if (error !== undefined) this.#taken?.missed?.();
     if (this.#localWaiter === undefined) this.#storedHere(error);
   }
 

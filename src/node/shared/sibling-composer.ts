@@ -8,6 +8,9 @@
  * writes *aside*: under an actor drawn for this stretch of its run, of which nothing can be forgotten. So it does
  * where it finds writes of itself that it has not made yet: somebody forged a context.
  *
+ * A *guarded* change of a collection is held by another replica first (`guarded-flight.ts`). Its actor is drawn for this run too, and
+ * is given up as soon as this node may lack one of its writes.
+ *
  * A stand-in does not know its earlier writes: its hint goes when it is handed over. It writes each time under a
  * name of its own, except where the hint that it made last is still there.
  */
@@ -32,6 +35,7 @@ import type { RowKey } from '../../rows/key.ts';
 import type { Row, RowBody, Stamp, StampParts } from '../../rows/row.ts';
 import { compareRowStamps, compareStamps, encodeStamp, KIND_TOMBSTONE, rowStamp } from '../../rows/row.ts';
 import { type RowVersions, rowOfVersions, SIBLINGS_BYTES_MAX, versionsOfRow } from '../../rows/siblings.ts';
+import type { Topology } from '../../topology/topology.ts';
 import type { NodeLimits } from '../api/options.ts';
 import type { SiblingsStatus } from '../api/status.ts';
 import type { NodeCounters } from './counters.ts';
@@ -48,6 +52,7 @@ export interface ComposerContext {
   readonly hints: Hints;
   readonly identity: Identity;
   readonly tally: NodeCounters;
+  readonly topology: Pick<Topology, 'epoch'>;
   /** Monotonic milliseconds. */
   now(): number;
   /** Wall milliseconds. */
@@ -61,14 +66,28 @@ export interface CollectionChange {
   readonly row: Row | undefined;
   readonly seen: RowVersions;
   readonly prune?: Prune;
+  /** Another replica is to hold it before this one does. Only where `mayGuard` says so. */
+  readonly isGuarded?: boolean;
 }
 
 /** The rows after a change, the head among them. */
 export interface ChangedRows {
   readonly rows: ReadonlyMap<RowKey, Row>;
-  /** The stamp of what the head is to be laid over: who holds exactly that need not merge. Undefined if nobody else may hold it. */
-  readonly base: Stamp | undefined;
+  /** The stamp of what each is to be laid over: who holds exactly that need not merge. Left out where nobody else may hold it. */
+  readonly bases: ReadonlyMap<RowKey, Stamp>;
 }
+
+/** The actor of guarded changes, and what held when it was drawn. */
+interface GuardedActor {
+  readonly actor: number;
+  /** With other owners this node may give its rows away; after a loss it is another actor itself. */
+  readonly epoch: number;
+  readonly ownActor: number;
+  readonly rowsReplaced: number;
+}
+
+/** Actors of guarded changes come and go with failures. None is added to a longer vector, so they cannot fill it. */
+const guardedVectorMax = 16;
 
 /** Keys whose last stand-in write is remembered. */
 const standInsMax = 4096;
@@ -83,6 +102,7 @@ export class SiblingComposer {
    */
   #aside = 0;
   #asideSince = 0;
+  #guarded: GuardedActor | undefined = undefined;
   /** The most siblings a write left behind, since the start. */
   siblingsMost = 0;
   readonly watch: SiblingWatch = new SiblingWatch();
@@ -144,24 +164,49 @@ export class SiblingComposer {
   composeChange(
     context: ComposerContext,
     rowKey: RowKey,
-    { collection, row, seen, prune }: CollectionChange,
+    { collection, row, seen, prune, isGuarded = false }: CollectionChange,
     stamp: StampParts,
     replicas: readonly NodeId[],
   ): ChangedRows {
     const isReplica = replicas.includes(context.self);
-    // Mostly it is the row that the programs ran on, and need not be read again.
-    const isKept = isReplica && row !== undefined && context.replica.holdsStamp(rowKey, rowStamp(row));
-    const own = isKept
-      ? row
-      : isReplica
-        ? context.replica.held(rowKey)
-        : context.hints.held(rowKey, replicas);
-    const isSame = own !== undefined && row !== undefined && compareRowStamps(own, row) === 0;
+    const own = isReplica ? heldOr(context.replica, rowKey, row) : context.hints.held(rowKey, replicas);
+    const isSame =
+      own === row || (own !== undefined && row !== undefined && compareRowStamps(own, row) === 0);
     const held = isSame ? seen : versionsOfRow(own);
     const vector = isReplica && !isSame ? mergeVectors(held.vector, seen.vector) : held.vector;
-    const event = this.#eventOf(context, rowKey, isReplica, vector, stamp);
-    const rows = collection.rowsOfChange(rowKey, seen, held, event, prune);
-    return { rows, base: isReplica && own !== undefined ? rowStamp(own) : undefined };
+    const event = isGuarded
+      ? this.#asGuarded(context, vector, stamp)
+      : this.#eventOf(context, rowKey, isReplica, vector, stamp);
+    const bases: Map<RowKey, Stamp> = new Map();
+    const rows = collection.rowsOfChange(rowKey, seen, held, event, prune, bases);
+    if (isReplica && own !== undefined) bases.set(rowKey, rowStamp(own));
+    return { rows, bases };
+  }
+
+  /** Whether a change of a row with this vector may be a guarded one. */
+  mayGuard(context: ComposerContext, vector: readonly WriteEvent[]): boolean {
+    return vector.length < guardedVectorMax || entryOf(vector, this.#guardedActor(context)) !== undefined;
+  }
+
+  /** Another replica may hold a guarded change that this one lacks. */
+  guardedMissed(): void {
+    this.#guarded = undefined;
+  }
+
+  #asGuarded(context: ComposerContext, vector: readonly WriteEvent[], stamp: StampParts): WriteEvent {
+    const { time, logical, counter } = stamp;
+    const event = { time, logical, actor: this.#guardedActor(context), counter };
+    if (isNews(vector, event)) return event;
+    this.guardedMissed();
+    return { ...event, actor: this.#guardedActor(context) };
+  }
+
+  #guardedActor({ topology: { epoch }, identity, replica: { rowsReplaced } }: ComposerContext): number {
+    const known = this.#guarded;
+    if (known?.epoch === epoch && known.ownActor === identity.actor && known.rowsReplaced === rowsReplaced)
+      return known.actor;
+    this.#guarded = { actor: drawActor(this.#random), epoch, ownActor: identity.actor, rowsReplaced };
+    return this.#guarded.actor;
   }
 
   /** @param vector what is known of the writes of the key */
@@ -241,6 +286,11 @@ export class SiblingComposer {
   status(context: Pick<ComposerContext, 'tally' | 'limits' | 'now'>): SiblingsStatus {
     return this.watch.status(context.now(), context.tally, context.limits.siblingsMax);
   }
+}
+
+/** What a replica holds of a row. Mostly that is the one that was read before, and need not be read again. */
+function heldOr(replica: Replica, rowKey: RowKey, read: Row | undefined): Row | undefined {
+  return read !== undefined && replica.holdsStamp(rowKey, rowStamp(read)) ? read : replica.held(rowKey);
 }
 
 /** Whether an actor can have made the write, as far as a vector knows of its others. */

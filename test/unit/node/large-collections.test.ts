@@ -6,7 +6,6 @@ import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import type { Policy } from '../../../src/coordinator/policy.ts';
-import type { Program, UpdateFunction } from '../../../src/node/api/api.ts';
 import { KeyState } from '../../../src/node/requests/view.ts';
 import type { NodeContext } from '../../../src/node/shared/context.ts';
 import { Collection } from '../../../src/rows/collection.ts';
@@ -14,30 +13,12 @@ import { isHeadKey, rowKeyOf } from '../../../src/rows/key.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { isTombstone, type Row, STAMP_NONE } from '../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
-import { PumpedCluster, updatesForTests } from '../../support/pumped-cluster.ts';
+import { updatesWithEdit as updates } from '../../support/edit-hash.ts';
+import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
 const limits = { parts: { headBytes: 150, partBytes: 200, standbyBytes: 1000 } };
 
 const ids = ['n1', 'n2', 'n3'] as const;
-
-/** Changes a hash: `+a` sets a field, `-a` deletes it, `*` deletes all, `!` has all expire in 100 ms. Replies how many fields there are, and which. */
-const edit: Program = {
-  keysOf: ([key]) => [byteString(key!)],
-  run(view, [key, ...steps]): string {
-    const hash = view.collection(byteString(key!));
-    hash.kindNew = KIND_HASH;
-    for (const step of steps.map((arg) => byteString(arg))) {
-      if (step === '*') hash.clear();
-      else if (step === '!') hash.expireAt = view.wall + 100;
-      else if (step[0] === '-') hash.delete(step.slice(1));
-      else hash.set(step.slice(1), bytesOf(step));
-    }
-    for (const name of hash.names()) assert.equal(byteString(hash.get(name)!.value), `+${name}`);
-    return `${hash.size} ${hash.names().join(' ')}`.trim();
-  },
-};
-
-const updates = new Map<string, UpdateFunction | Program>([...updatesForTests, ['edit', edit]]);
 
 const policies: Readonly<Record<string, Policy>> = {
   available: { r: 2, w: 2, strict: false },

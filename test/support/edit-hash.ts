@@ -1,0 +1,29 @@
+/** A program by which tests of a pumped cluster change a collection. */
+
+import assert from 'node:assert/strict';
+import { byteString, bytesOf } from '../../src/base/bytes.ts';
+import type { Program, UpdateFunction } from '../../src/node/api/api.ts';
+import { KIND_HASH } from '../../src/rows/names.ts';
+import { updatesForTests } from './pumped-cluster.ts';
+
+/** Changes a hash: `+a` sets a field, `-a` deletes it, `*` deletes all, `!` has all expire in 100 ms. Replies how many fields there are, and which. */
+const edit: Program = {
+  keysOf: ([key]) => [byteString(key!)],
+  run(view, [key, ...steps]): string {
+    const hash = view.collection(byteString(key!));
+    hash.kindNew = KIND_HASH;
+    for (const step of steps.map((arg) => byteString(arg))) {
+      if (step === '*') hash.clear();
+      else if (step === '!') hash.expireAt = view.wall + 100;
+      else if (step[0] === '-') hash.delete(step.slice(1));
+      else hash.set(step.slice(1), bytesOf(step));
+    }
+    for (const name of hash.names()) assert.equal(byteString(hash.get(name)!.value), `+${name}`);
+    return `${hash.size} ${hash.names().join(' ')}`.trim();
+  },
+};
+
+export const updatesWithEdit: ReadonlyMap<string, UpdateFunction | Program> = new Map<
+  string,
+  UpdateFunction | Program
+>([...updatesForTests, ['edit', edit]]);
