@@ -105,7 +105,6 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly #horizon: HorizonHandler;
   readonly #policies: Policies;
   readonly #policyHandler: PolicyHandler;
-  #topology: Topology;
   readonly #topologyHandler: TopologyHandler;
   readonly #moves: MoveHandler;
   readonly #orphanMarks: OrphanMarks;
@@ -127,17 +126,17 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.id = options.id;
     this.idHex = nodeIdHex(options.id);
     this.clusterName = options.clusterName;
-    this.#topology = knownTopology(options, ports.storage);
+    const topology = knownTopology(options, ports.storage);
     this.pairBytesMax = options.limits.pairBytesMax;
     const { storage, clock, random } = ports;
     const wake = (): void => ports.turn.wake();
     const damaged = (rowKey: RowKey): boolean => this.#mender.damaged(rowKey);
     this.#identity = new Identity();
     const forest = new HashForest();
-    this.#orphanMarks = new OrphanMarks(this.#topology.partitionCount);
+    this.#orphanMarks = new OrphanMarks(topology.partitionCount);
     const marks = new RepairMarks(forest, this.#orphanMarks);
     this.#replica = makeReplica(options, ports, {
-      topology: this.#topology,
+      topology,
       identity: this.#identity,
       watcher: {
         rowChanged: (rowKey, isDeleted) => {
@@ -151,14 +150,14 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       },
       rowDamaged: damaged,
     });
-    this.#links = makeLinks(options, ports, this.#topology, this);
+    this.#links = makeLinks(options, ports, topology, this);
     this.#flights = new Flights(random.u32());
-    this.#plans = new PlanBook(options.id, this.#topology, this.#links);
+    this.#plans = new PlanBook(options.id, topology, this.#links);
     this.#hintBook = makeHints(options, ports, this.#replica);
     this.#context = makeContext({
       options,
       ports,
-      topology: this.#topology,
+      topology,
       replica: this.#replica,
       hints: this.#hintBook,
       identity: this.#identity,
@@ -257,7 +256,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   #makeTopologyHandler(rebuild: Rebuild): TopologyHandler {
     const { storage, random, turn } = this.#ports;
     return new TopologyHandler(this.#context, storage, random, {
-      coming: (topology) => rebuild.topologyComing(this.#topology, topology),
+      coming: (topology) => rebuild.topologyComing(this.#context.topology, topology),
       adopt: (topology) => this.#adopt(topology),
       isSettled: () => this.#moves.isSettled,
       unheard: () => this.#diskLoss.unheard,
@@ -296,22 +295,21 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
 
   /** The epoch in force at this node. */
   get topology(): Topology {
-    return this.#topology;
+    return this.#context.topology;
   }
 
   /** The owners that reads ask. */
   get table(): Table {
-    return this.#topology.read;
+    return this.#context.topology.read;
   }
 
   get replicas(): number {
-    return this.#topology.read.replicaCount;
+    return this.#context.topology.read.replicaCount;
   }
 
   /** A later epoch is in force here from now on. Called by the topology handler, between two messages. */
   #adopt(topology: Topology): void {
-    const before = this.#topology;
-    this.#topology = topology;
+    const before = this.#context.topology;
     this.#context.topology = topology;
     this.#context.n = topology.read.listLength;
     // What is to be said to those who go is sent before their pipes are given up.
