@@ -271,6 +271,8 @@ export class ByteReader {
   readonly bytes: Uint8Array;
   offset: number;
   readonly end: number;
+  /** Of `bytes`: to ask them is a call into V8. */
+  #buffer: ArrayBufferLike | undefined = undefined;
 
   constructor(bytes: Uint8Array, offset = 0, end: number = bytes.length) {
     this.bytes = bytes;
@@ -319,7 +321,8 @@ export class ByteReader {
   /** A view of the next `count` bytes, not a copy. */
   raw(count: number): Uint8Array {
     const at = this.need(count);
-    return new Uint8Array(this.bytes.buffer, this.bytes.byteOffset + at, count);
+    this.#buffer ??= this.bytes.buffer;
+    return new Uint8Array(this.#buffer, this.bytes.byteOffset + at, count);
   }
 
   /** A view of the bytes after a u32 length. */

@@ -147,7 +147,8 @@ function decode(payload: Uint8Array): RowVersions {
   }
   const siblings: Sibling<Version>[] = [];
   if (version === formatVersionNamed) {
-    for (let left = reader.u32(); left > 0; left--) siblings.push(readNamed(reader, vector));
+    for (let left = reader.u32(); left > 0; left--)
+      siblings.push(readNamed(reader, vector, siblings.at(-1)?.event));
     return { vector, register, siblings };
   }
   for (let left = reader.u16(); left > 0; left--) {
@@ -157,15 +158,24 @@ function decode(payload: Uint8Array): RowVersions {
   return { vector, register, siblings };
 }
 
-function readNamed(reader: ByteReader, vector: readonly WriteEvent[]): Sibling<Version> {
+/** @param before the event of the value before: one write often makes many */
+function readNamed(
+  reader: ByteReader,
+  vector: readonly WriteEvent[],
+  before: WriteEvent | undefined,
+): Sibling<Version> {
   const actor = vector[reader.u16()]?.actor;
   if (actor === undefined) throw new CodedError('corrupt', 'none', 'a value of an unknown actor');
   const counter = reader.u48();
   const time = reader.u48();
-  const event = { actor, counter, time, logical: reader.u16() };
+  const logical = reader.u16();
+  const isSame = before?.counter === counter && before.actor === actor;
+  const event = isSame ? before : { actor, counter, time, logical };
   const expireAt = reader.u48();
   const name = reader.text();
-  return { event, name, value: { kind: kindOfName(name), expireAt, value: reader.blob() } };
+  const length = reader.u32();
+  const value = length === 0 ? bodyNone : reader.raw(length);
+  return { event, name, value: { kind: kindOfName(name), expireAt, value } };
 }
 
 /**
