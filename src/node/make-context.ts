@@ -18,6 +18,7 @@ import type { Hints } from './shared/hints.ts';
 import type { Identity } from './shared/identity.ts';
 import { OpenCollections } from './shared/open-collections.ts';
 import { PeerRecords } from './shared/peer-records.ts';
+import { ScriptBook } from './shared/script-book.ts';
 import { SiblingComposer } from './shared/sibling-composer.ts';
 import { Throttle } from './shared/throttle.ts';
 import { UnsafeUpdates } from './shared/unsafe-updates.ts';
@@ -115,6 +116,7 @@ export function makeContext(parts: ContextParts): OwnContext {
     plans,
     flights,
     siblings: new SiblingComposer(random),
+    scripts: new ScriptBook(),
     unsafeUpdates: new UnsafeUpdates(options.familyOf),
     hedgeBudget: new HedgeBudget(limits.hedgeShareMax),
     tally,

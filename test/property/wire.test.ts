@@ -18,6 +18,7 @@ import {
   writeUpdateCall,
   writeWriteCall,
 } from '../../src/node/requests/forward-codec.ts';
+import { ScriptBook } from '../../src/node/shared/script-book.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { encodeRow } from '../../src/rows/row.ts';
 import { checkFrame, openFrame, sealFrame } from '../../src/wire/frame.ts';
@@ -193,8 +194,9 @@ test('replies of updates, their calls, and bodies come back as they were sent', 
       const writer = new ByteWriter(16);
       writeReply(writer, sent);
       assert.deepEqual(readReply(new ByteReader(writer.take())), sent);
-      writeUpdateCall(writer, name, args);
-      assert.deepEqual(readUpdateCall(new ByteReader(writer.take())), { operation: name, args });
+      const scripts = new ScriptBook();
+      writeUpdateCall(writer, { operation: name, args }, scripts, false);
+      assert.deepEqual(readUpdateCall(new ByteReader(writer.take()), scripts), { operation: name, args });
       const sentContext = value.slice(0, 3);
       for (const kind of [0, 1]) {
         writeWriteCall(writer, { kind, value, expireAt: at }, sentContext);
@@ -208,7 +210,8 @@ test('replies of updates, their calls, and bodies come back as they were sent', 
 test('random bytes for a reply are a coded error or a reply', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60 }), (random) => {
-      for (const read of [readReply, readUpdateCall, readWriteCall, wire.readError]) {
+      const readUpdate = (reader: ByteReader) => readUpdateCall(reader, new ScriptBook());
+      for (const read of [readReply, readUpdate, readWriteCall, wire.readError]) {
         try {
           read(new ByteReader(random));
         } catch (error) {
@@ -351,7 +354,10 @@ class Hostile {
     if (prng.chance(0.3)) writer.raw(this.#bytes(prng.below(40)));
     else if (head.kind === wire.FORWARD_WRITE)
       writeWriteCall(writer, textBody('v'), this.#bytes(prng.below(20)));
-    else writeUpdateCall(writer, prng.pick(['look', 'nope']), [this.#bytes(4)]);
+    else {
+      const call = { operation: prng.pick(['look', 'nope']), args: [this.#bytes(4)] };
+      writeUpdateCall(writer, call, new ScriptBook(), false);
+    }
     writer.blobEnd(at);
   }
 }

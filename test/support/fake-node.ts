@@ -43,6 +43,7 @@ import { KeyState, ProgramView } from '../../src/node/requests/view.ts';
 import { ScriptHandler } from '../../src/node/scripts/script-handler.ts';
 import type { NodeContext } from '../../src/node/shared/context.ts';
 import { nodeIdHex } from '../../src/node/shared/id-hex.ts';
+import { ScriptBook } from '../../src/node/shared/script-book.ts';
 import { nodeStatus, type StatusParts } from '../../src/node/status/node-status.ts';
 import { reachOf } from '../../src/node/status/reach.ts';
 import { TrackingHandler } from '../../src/node/tracking/tracking-handler.ts';
@@ -132,7 +133,7 @@ export class FakeNode implements NodeApi {
     const own = { self: this.id, plans, limits: NODE_LIMITS_DEFAULT };
     const context = { ...own, links, now: wall, wall, replica, readiness };
     this.pubsub = new PubSubHandler(context, () => {});
-    this.scripts = new ScriptHandler(context);
+    this.scripts = new ScriptHandler({ ...context, scripts: new ScriptBook() });
     this.tracking = new TrackingHandler(context, this.pubsub, () => {});
     this.progress = () => ({ acknowledgements: this.replicas, settled: true });
   }

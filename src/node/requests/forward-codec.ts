@@ -3,18 +3,21 @@
  */
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
-import { byteString, bytesOf } from '../../base/bytes.ts';
+import { BYTES_EMPTY, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { RowBody } from '../../rows/row.ts';
 import { KIND_STRING, KIND_TOMBSTONE } from '../../rows/row.ts';
 import type { UpdateReply } from '../api/api.ts';
 import { UpdateError } from '../api/api.ts';
+import type { ScriptBook } from '../shared/script-book.ts';
 
 /** Status of a FORWARD_REPLY: what its body holds. */
 export const STATUS_NONE = 0;
 export const STATUS_ROW = 1;
 export const STATUS_WRITTEN = 2;
 export const STATUS_REPLY = 3;
+/** An update named a script by its hash, which is not known there: nothing was done. */
+export const STATUS_SCRIPT_UNKNOWN = 4;
 export const STATUS_ERROR = 255;
 
 const replyDepthMax = 8;
@@ -46,16 +49,61 @@ export function readWriteCall(reader: ByteReader): RowBody & { readonly context:
   return { kind, expireAt, value, context: reader.blob() };
 }
 
-export function writeUpdateCall(writer: ByteWriter, operation: string, args: readonly Uint8Array[]): void {
-  writer.text(operation);
-  writer.u32(args.length);
-  for (const arg of args) writer.blob(arg);
+export interface UpdateCall {
+  readonly operation: string;
+  readonly args: readonly Uint8Array[];
 }
 
-export function readUpdateCall(reader: ByteReader): { operation: string; args: Uint8Array[] } {
+/** Shorter sources are not worth the round trip that it takes where they are not known. */
+const namedBytesMin = 512;
+
+/**
+ * Scripts of libraries have tens of kilobytes, and are run again and again. So an argument that is a source from the book is left empty,
+ * and behind the arguments stand its place and its hash.
+ * @param isWhole the sources go along all the same, to be kept
+ */
+export function writeUpdateCall(
+  writer: ByteWriter,
+  { operation, args }: UpdateCall,
+  scripts: ScriptBook,
+  isWhole: boolean,
+): void {
+  writer.text(operation);
+  writer.u32(args.length);
+  let named: Map<number, string> | undefined;
+  for (let at = 0; at < args.length; at++) {
+    const arg = args[at]!;
+    const sha = arg.length < namedBytesMin ? undefined : scripts.hashOf(arg);
+    writer.blob(sha === undefined || isWhole ? arg : BYTES_EMPTY);
+    if (sha === undefined) continue;
+    named ??= new Map();
+    named.set(at, sha);
+  }
+  if (named === undefined) return;
+  for (const [at, sha] of named) {
+    writer.u32(at);
+    writer.text(sha);
+  }
+}
+
+/** Undefined if it names a script that is not in the book. @throws CodedError `protocol` */
+export function readUpdateCall(reader: ByteReader, scripts: ScriptBook): UpdateCall | undefined {
   const operation = reader.text();
   const args: Uint8Array[] = [];
   for (let left = reader.u32(); left > 0; left--) args.push(reader.blob());
+  while (reader.remaining > 0) {
+    const at = reader.u32();
+    const sha = reader.text();
+    const source = args[at];
+    if (source === undefined)
+      throw new CodedError('protocol', 'none', 'a script in the place of no argument');
+    if (source.length > 0) scripts.note({ sha, source });
+    else {
+      const known = scripts.get(sha);
+      if (known === undefined) return undefined;
+      args[at] = known.source;
+    }
+  }
   return { operation, args };
 }
 

@@ -17,7 +17,7 @@ import type { NodeContext } from '../shared/context.ts';
 import { deadlineError, quorumError } from '../shared/context.ts';
 import { Flight } from '../shared/flights.ts';
 import { ServedByOther } from '../shared/served-by-other.ts';
-import { readReply, STATUS_ERROR, STATUS_REPLY, STATUS_ROW } from './forward-codec.ts';
+import { readReply, STATUS_ERROR, STATUS_REPLY, STATUS_ROW, STATUS_SCRIPT_UNKNOWN } from './forward-codec.ts';
 import { isSiblingsPolicy } from './shown.ts';
 
 /** What came back: a row (read), nothing (missing key, or a write done), or an update's reply. */
@@ -37,7 +37,8 @@ export interface ForwardRequest {
   readonly targets: readonly NodeId[];
   /** Whether asking twice does no harm: true for reads only. */
   readonly repeatable: boolean;
-  readonly body: (writer: ByteWriter) => void;
+  /** @param isWhole see `writeUpdateCall` */
+  readonly body: (writer: ByteWriter, isWhole: boolean) => void;
 }
 
 export class ForwardFlight extends Flight {
@@ -47,6 +48,7 @@ export class ForwardFlight extends Flight {
   #target: NodeId | undefined = undefined;
   #next = 0;
   #finished = false;
+  #isWhole = false;
 
   constructor(context: NodeContext, request: ForwardRequest, deadline: number, done: ForwardDone) {
     super(deadline);
@@ -76,7 +78,7 @@ export class ForwardFlight extends Flight {
       const siblingsError = policy.siblingsRead === 'error';
       const head = { id: this.id, timeoutMs, r, w, strict, siblings, siblingsError, ttlMs, kind, key };
       const at = writeForwardHead(writer, head);
-      body(writer);
+      body(writer, this.#isWhole);
       writer.blobEnd(at);
       return true;
     }
@@ -101,6 +103,7 @@ export class ForwardFlight extends Flight {
   override forwardReply(peer: NodeId, status: number, body: ByteReader): void {
     if (peer !== this.#target) return;
     if (status === STATUS_ERROR) this.#refused(readError(body));
+    else if (status === STATUS_SCRIPT_UNKNOWN) this.#sendWhole();
     else if (status === STATUS_ROW) this.#finish(undefined, wholeRow(body));
     else {
       // A missing key, a write that is done, or what an update replied.
@@ -108,6 +111,15 @@ export class ForwardFlight extends Flight {
       const progress = body.remaining === 0 ? undefined : { acknowledgements: body.u8(), settled: true };
       this.#finish(undefined, undefined, reply, progress);
     }
+  }
+
+  /** The same target once more. */
+  #sendWhole(): void {
+    if (this.#isWhole)
+      throw new CodedError('protocol', 'none', 'a script that was sent is said to be unknown');
+    this.#isWhole = true;
+    this.#next--;
+    if (!this.#send()) this.#failUnsent();
   }
 
   /** A node that cannot serve (it starts, stops, lost its storage, or is no replica) did nothing: ask the next. */

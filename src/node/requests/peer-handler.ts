@@ -46,6 +46,7 @@ import {
   STATUS_NONE,
   STATUS_REPLY,
   STATUS_ROW,
+  STATUS_SCRIPT_UNKNOWN,
   STATUS_WRITTEN,
   writeReply,
 } from './forward-codec.ts';
@@ -348,10 +349,18 @@ export class PeerHandler implements MessageHandler<Link> {
         answer(error, STATUS_WRITTEN, undefined, undefined, progress),
       );
     } else if (head.kind === FORWARD_UPDATE) {
-      const { operation, args } = readUpdateCall(body);
-      this.#requests.updates.update(key, operation, args, options, true, (error, reply, progress) =>
-        answer(error, STATUS_REPLY, undefined, reply, progress),
-      );
+      const call = readUpdateCall(body, this.#context.scripts);
+      if (call === undefined) answer(undefined, STATUS_SCRIPT_UNKNOWN);
+      else {
+        this.#requests.updates.update(
+          key,
+          call.operation,
+          call.args,
+          options,
+          true,
+          (error, reply, progress) => answer(error, STATUS_REPLY, undefined, reply, progress),
+        );
+      }
     } else {
       throw new CodedError('protocol', 'none', `FORWARD of unknown kind ${head.kind}`);
     }

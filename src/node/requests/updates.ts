@@ -4,7 +4,7 @@
  * They go to the first live replica in ring order, so that those of one slot meet at one place, and wait there for its round.
  */
 
-import type { ByteString } from '../../base/bytes.ts';
+import type { ByteString, ByteWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { isSamePolicy } from '../../coordinator/policy.ts';
@@ -99,7 +99,8 @@ export class Updates {
       policy,
       targets: plan.replicas,
       repeatable: false,
-      body: (writer: Parameters<typeof writeUpdateCall>[0]) => writeUpdateCall(writer, operation, args),
+      body: (writer: ByteWriter, isWhole: boolean) =>
+        writeUpdateCall(writer, { operation, args }, context.scripts, isWhole),
     };
     const updateHere = (): void => {
       const answer: ForwardDone = (error, _row, reply, progress) => done(error, reply, progress);

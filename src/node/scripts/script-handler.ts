@@ -21,7 +21,7 @@ import {
 import type { ScriptsApi } from '../api/scripts.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link, Links } from '../peers/links.ts';
-import { ScriptBook } from './script-book.ts';
+import type { ScriptBook } from '../shared/script-book.ts';
 
 /** A node that does not answer is not waited for any longer, milliseconds. */
 const answerMs = 500;
@@ -32,6 +32,7 @@ const noSource = new Uint8Array(0);
 /** What it needs of its node: `NodeContext` has it. */
 export interface ScriptsNeeds {
   readonly links: Pick<Links, 'all' | 'writer'>;
+  readonly scripts: ScriptBook;
   /** Monotonic milliseconds. */
   now(): number;
 }
@@ -48,12 +49,13 @@ interface Question {
 export class ScriptHandler implements FamilyHandler, ScriptsApi {
   readonly family: number = FAMILY_SCRIPTS;
   readonly #context: ScriptsNeeds;
-  readonly #book: ScriptBook = new ScriptBook();
+  readonly #book: ScriptBook;
   readonly #questions: Map<number, Question> = new Map();
   #id = 0;
 
   constructor(context: ScriptsNeeds) {
     this.#context = context;
+    this.#book = context.scripts;
   }
 
   find(sha: string, done: (script: Script | undefined) => void): void {

@@ -24,6 +24,7 @@ import type { Flights } from './flights.ts';
 import type { Hints } from './hints.ts';
 import type { Identity } from './identity.ts';
 import type { PeerRecords } from './peer-records.ts';
+import type { ScriptBook } from './script-book.ts';
 import type { SiblingComposer } from './sibling-composer.ts';
 import type { Throttle } from './throttle.ts';
 import type { UnsafeUpdates } from './unsafe-updates.ts';
@@ -53,6 +54,7 @@ export interface NodeContext {
   readonly collections: Collections;
   /** Makes the rows of writes under policy `siblings`. */
   readonly siblings: SiblingComposer;
+  readonly scripts: ScriptBook;
   /** Updates whose keys need another policy. */
   readonly unsafeUpdates: UnsafeUpdates;
   readonly hedgeBudget: HedgeBudget;

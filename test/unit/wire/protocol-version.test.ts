@@ -11,6 +11,7 @@ import { ByteWriter, bytesOf } from '../../../src/base/bytes.ts';
 import { crc32 } from '../../../src/base/crc32.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { writeReply, writeUpdateCall, writeWriteCall } from '../../../src/node/requests/forward-codec.ts';
+import { ScriptBook } from '../../../src/node/shared/script-book.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { encodeRow, encodeStamp, KIND_STRING, rowStamp } from '../../../src/rows/row.ts';
 import { rowOfVersions } from '../../../src/rows/siblings.ts';
@@ -40,7 +41,13 @@ function sample(): Uint8Array {
   for (const kind of [messages.FORWARD_READ, messages.FORWARD_WRITE, messages.FORWARD_UPDATE]) {
     const at = messages.writeForwardHead(writer, { ...head, ttlMs: 5000, kind, key: 'cart' });
     if (kind === messages.FORWARD_WRITE) writeWriteCall(writer, body, bytesOf('context'));
-    if (kind === messages.FORWARD_UPDATE) writeUpdateCall(writer, 'set', [bytesOf('x'), bytesOf('N')]);
+    if (kind === messages.FORWARD_UPDATE)
+      writeUpdateCall(
+        writer,
+        { operation: 'set', args: [bytesOf('x'), bytesOf('N')] },
+        new ScriptBook(),
+        false,
+      );
     writer.blobEnd(at);
   }
   const at = messages.writeForwardReplyHead(writer, 7, 3);

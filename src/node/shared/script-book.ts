@@ -14,10 +14,16 @@ const bytesMax = 64 * 1024 * 1024;
 export class ScriptBook {
   readonly #loaded: Map<string, Script> = new Map();
   readonly #run: Map<string, Script> = new Map();
+  readonly #hashes: WeakMap<Uint8Array, string> = new WeakMap();
   #bytes = 0;
 
   get(sha: string): Script | undefined {
     return this.#loaded.get(sha) ?? this.#run.get(sha);
+  }
+
+  /** The SHA-1 of a source that `get` gave: of that very array, whose bytes are not looked at. */
+  hashOf(source: Uint8Array): string | undefined {
+    return this.#hashes.get(source);
   }
 
   /** Keeps a copy of a script until the book is emptied. False if there is no room. */
@@ -26,7 +32,7 @@ export class ScriptBook {
     this.#forget(script.sha);
     this.#makeRoom(script);
     if (this.#bytes + script.source.length > bytesMax) return false;
-    this.#loaded.set(script.sha, copyOf(script));
+    this.#loaded.set(script.sha, this.#copyOf(script));
     this.#bytes += script.source.length;
     return true;
   }
@@ -37,7 +43,7 @@ export class ScriptBook {
     this.#makeRoom(script);
     if (this.#run.size >= runMax) this.#forgetOldest();
     if (this.#bytes + script.source.length > bytesMax) return;
-    this.#run.set(script.sha, copyOf(script));
+    this.#run.set(script.sha, this.#copyOf(script));
     this.#bytes += script.source.length;
   }
 
@@ -62,9 +68,11 @@ export class ScriptBook {
     this.#run.delete(sha);
     this.#bytes -= script.source.length;
   }
-}
 
-/** What came with a command or a frame is part of something larger, which is used again. */
-function copyOf({ sha, source }: Script): Script {
-  return { sha, source: source.slice() };
+  /** What came with a command or a frame is part of something larger, which is used again. */
+  #copyOf({ sha, source }: Script): Script {
+    const own = new Uint8Array(source);
+    this.#hashes.set(own, sha);
+    return { sha, source: own };
+  }
 }

@@ -1,0 +1,68 @@
+/** The source of a script travels to a coordinator once; from then on its hash does. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { byteString, bytesOf } from '../../../src/base/bytes.ts';
+import { type Program, REQUEST_DEFAULTS, type UpdateReply } from '../../../src/node/api/api.ts';
+import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { textBody } from '../../support/pumped-values.ts';
+
+const sha = 'a'.repeat(40);
+const text = '-- a long script\n'.repeat(1000);
+
+/** Counts its runs under a key, and says what it was given. */
+const count: Program = {
+  keysOf: ([key]) => [byteString(key!)],
+  run(view, [key, ...others]) {
+    const runs = (view.get(byteString(key!))?.value.length ?? 0) + 1;
+    view.put(byteString(key!), textBody('x'.repeat(runs)), false);
+    return `${runs}: ${others.map((arg) => (byteString(arg) === text ? 'source' : arg.length)).join(' ')}`;
+  },
+};
+
+function begin() {
+  const cluster = new PumpedCluster({ updates: new Map([['count', count]]) });
+  const key = cluster.keyOf('n1');
+  const node = cluster.node('n2');
+  /** Sends the program from another node than its coordinator. @returns the answer, and the bytes that it took at first */
+  const send = () => {
+    let [source, reply]: [Uint8Array | undefined, UpdateReply] = [undefined, null];
+    node.scripts.note({ sha, source: bytesOf(text) });
+    node.scripts.find(sha, (script) => {
+      source = script!.source;
+    });
+    const args = [bytesOf(key), source!, bytesOf(''), source!, bytesOf('y'.repeat(600))];
+    node.update(key, 'count', args, REQUEST_DEFAULTS, (error, answered) => {
+      reply = error?.message ?? answered;
+    });
+    let bytes = 0;
+    for (let trip = 0; trip < 2; trip++) {
+      cluster.endTurn('n2');
+      for (const frame of cluster.waiting('n2', 'n1')) bytes += frame.length;
+      cluster.deliver('n2', 'n1');
+      cluster.endTurn('n1');
+      cluster.deliver('n1', 'n2');
+    }
+    cluster.pump();
+    return { reply, isSent: bytes > text.length };
+  };
+  return { cluster, send };
+}
+
+describe('a script that is run at another node', () => {
+  it('is sent along the first time, and runs once each time', () => {
+    const { cluster, send } = begin();
+    assert.deepEqual(send(), { reply: '1: source 0 source 600', isSent: true });
+    assert.deepEqual(send(), { reply: '2: source 0 source 600', isSent: false });
+    cluster.finish();
+  });
+
+  it('is sent again when that node has forgotten it', () => {
+    const { cluster, send } = begin();
+    send();
+    cluster.node('n3').scripts.forget();
+    cluster.pump();
+    assert.deepEqual(send(), { reply: '2: source 0 source 600', isSent: true });
+    cluster.finish();
+  });
+});
