@@ -36,6 +36,12 @@ function flagsOrEnd(): Flags {
   }
 }
 
+// Whoever reads, `head` for one, has had enough.
+process.stdout.on('error', (error: NodeJS.ErrnoException) => {
+  if (error.code !== 'EPIPE') throw error;
+  process.exit(141);
+});
+
 const say = (text: string): void => {
   process.stdout.write(`${text}\n`);
 };
