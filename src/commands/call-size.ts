@@ -20,7 +20,7 @@ export function replyBytes(reply: RespValue | undefined): number {
   if (reply instanceof Uint8Array) return reply.length + frameBytes;
   if (Array.isArray(reply)) return listBytes(reply as readonly RespValue[]);
   if ('items' in reply) return listBytes(reply.items);
-  if ('pairs' in reply) return 2 * listBytes(reply.pairs.map(([, value]) => value));
+  if ('pairs' in reply) return listBytes(reply.pairs);
   return 'bytes' in reply ? reply.bytes.length : frameBytes;
 }
 

@@ -3,10 +3,13 @@
  * changes something runs where its slot is coordinated, as a transaction of one command does, and may run again on newer data.
  */
 
+import type { ByteString } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
+import type { CollectionDone } from '../node/api/api.ts';
 import type { RespValue } from '../resp/value.ts';
 import { slotOf } from '../ring/slots.ts';
 import type { Collection } from '../rows/collection.ts';
+import type { Values } from '../rows/values.ts';
 import { refuse } from './arguments.ts';
 import { tellChanges } from './collection-events.ts';
 import type { Call, Handler } from './command.ts';
@@ -22,7 +25,7 @@ const errorCrossSlot = errorReply(
 );
 
 /** Ends the command unless a key holds this kind of collection, or nothing. */
-export function expectKind({ kind }: Collection, expected: number): void {
+export function expectKind({ kind }: Pick<Collection, 'kind'>, expected: number): void {
   if (kind !== 0 && kind !== expected) refuse(ERROR_WRONG_TYPE);
 }
 
@@ -34,26 +37,43 @@ export function reading(kind: number, run: CollectionRun): Handler {
   });
 }
 
+/** As `reading`, for a command of one key that needs no more than `Values`, and refuses nothing. */
+export function readingValues(kind: number, run: (call: Call, values: Values) => RespValue): Handler {
+  const ofCollection = reading(kind, (call, collection) => run(call, collection!));
+  return (call) => {
+    const { data, key, requestOptions } = call;
+    if (data.readValues === undefined) {
+      ofCollection(call);
+      return;
+    }
+    data.readValues(key, requestOptions, (error, values) => {
+      if (values === undefined) call.fail(error!);
+      else if (values.isClosed) performTogether([call]);
+      else {
+        countHit(call, key, values.kind);
+        call.reply(values.kind === 0 || values.kind === kind ? run(call, values) : ERROR_WRONG_TYPE);
+      }
+    });
+  };
+}
+
+function countHit({ context: { statistics }, data }: Call, key: ByteString, kind: number): void {
+  if (kind !== 0) statistics.keyspaceHits++;
+  else {
+    statistics.keyspaceMisses++;
+    data.tell(key, 'keymiss');
+  }
+}
+
 /** As `reading`, for keys of any kind. What a large collection holds is known where its slot is coordinated: there the command goes. */
 export function readingAny(run: CollectionRun): Handler {
-  const slotOfAll = ({ keys }: Call): number | undefined => {
-    const slot = slotOf(keys[0] ?? '');
-    return keys.every((key) => slotOf(key) === slot) ? slot : undefined;
-  };
   return (call) =>
-    withCollections(call, slotOfAll(call) !== undefined, (collections) => {
+    withCollections(call, areOfOneSlot(call.keys), (collections) => {
       if (collections.some(({ isClosed }) => isClosed)) {
         performTogether([call]);
         return;
       }
-      const { statistics } = call.context;
-      for (const [at, { kind }] of collections.entries()) {
-        if (kind !== 0) statistics.keyspaceHits++;
-        else {
-          statistics.keyspaceMisses++;
-          call.data.tell(call.keys[at]!, 'keymiss');
-        }
-      }
+      for (const [at, { kind }] of collections.entries()) countHit(call, call.keys[at]!, kind);
       answer(call, collections, run);
     });
 }
@@ -77,10 +97,15 @@ export function writingAny(run: CollectionRun): Handler {
       withCollections(call, false, (collections) => answer(call, collections, run));
       return;
     }
-    const slot = slotOf(call.key);
-    if (call.keys.some((key) => slotOf(key) !== slot)) refuse(errorCrossSlot);
+    if (!areOfOneSlot(call.keys)) refuse(errorCrossSlot);
     performTogether([call]);
   };
+}
+
+function areOfOneSlot(keys: readonly ByteString[]): boolean {
+  if (keys.length < 2) return true;
+  const slot = slotOf(keys[0]!);
+  return keys.every((key) => slotOf(key) === slot);
 }
 
 function answer(call: Call, collections: readonly Collection[], run: CollectionRun): void {
@@ -103,6 +128,15 @@ function withCollections(
   then: (collections: readonly Collection[]) => void,
 ): void {
   const { data, requestOptions, keys } = call;
+  if (keys.length === 1) {
+    const found: CollectionDone = (error, one) => {
+      if (call.replied) return;
+      if (one === undefined) call.fail(error!);
+      else then([one]);
+    };
+    data.readCollection(call.key, requestOptions, found, mayBeClosed);
+    return;
+  }
   const ask = (
     key: string,
     _: number,

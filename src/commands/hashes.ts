@@ -8,7 +8,7 @@ import { MapReply, OK, type RespValue } from '../resp/value.ts';
 import type { Collection } from '../rows/collection.ts';
 import { KIND_HASH } from '../rows/names.ts';
 import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from './arguments.ts';
-import { reading, writing } from './collections.ts';
+import { reading, readingValues, writing } from './collections.ts';
 import type { Call, HandlerTable } from './command.ts';
 import { addLongDoubles, formatLongDouble, LONG_DOUBLE_ZERO, parseLongDouble } from './long-double.ts';
 import { pickCounted, pickWithRepeats, randomOf } from './pick-random.ts';
@@ -65,18 +65,8 @@ function hincrbyfloat({ args }: Call, hash: Collection): RespValue {
   return value;
 }
 
-function fieldsOf(hash: Collection): RespValue[] {
-  return hash.names().map(bytesOf);
-}
-
 function pairsOf(hash: Collection, fields: readonly ByteString[]): [RespValue, RespValue][] {
   return fields.map((field) => [bytesOf(field), hash.get(field)!.value]);
-}
-
-function allPairs(hash: Collection): [RespValue, RespValue][] {
-  const pairs: [RespValue, RespValue][] = [];
-  hash.each((field, { value }) => pairs.push([bytesOf(field), value]));
-  return pairs;
 }
 
 /** With `count` below 0 a field may come again. With values the pairs are flat in RESP2. */
@@ -106,16 +96,16 @@ export const HASHES_HANDLERS: HandlerTable = {
   ),
   hincrby: writing(KIND_HASH, (call, hash) => hincrby(call, hash!)),
   hincrbyfloat: writing(KIND_HASH, (call, hash) => hincrbyfloat(call, hash!)),
-  hget: reading(KIND_HASH, (call, hash) => hash!.get(call.text(2))?.value ?? null),
-  hmget: reading(KIND_HASH, ({ args }, hash) =>
-    args.slice(2).map((field) => hash!.get(byteString(field))?.value ?? null),
+  hget: readingValues(KIND_HASH, (call, hash) => hash.get(call.text(2))?.value ?? null),
+  hmget: readingValues(KIND_HASH, ({ args }, hash) =>
+    args.slice(2).map((field) => hash.get(byteString(field))?.value ?? null),
   ),
-  hgetall: reading(KIND_HASH, (_, hash) => new MapReply(allPairs(hash!))),
-  hkeys: reading(KIND_HASH, (_, hash) => fieldsOf(hash!)),
-  hvals: reading(KIND_HASH, (_, hash) => hash!.names().map((field) => hash!.get(field)!.value)),
-  hlen: reading(KIND_HASH, (_, hash) => hash!.size),
-  hexists: reading(KIND_HASH, (call, hash) => (hash!.get(call.text(2)) === undefined ? 0 : 1)),
-  hstrlen: reading(KIND_HASH, (call, hash) => hash!.get(call.text(2))?.value.length ?? 0),
+  hgetall: readingValues(KIND_HASH, (_, hash) => new MapReply(hash.pairs())),
+  hkeys: reading(KIND_HASH, (_, hash) => hash!.names().map(bytesOf)),
+  hvals: readingValues(KIND_HASH, (_, hash) => hash.pairs().map(([, value]) => value)),
+  hlen: readingValues(KIND_HASH, (_, hash) => hash.size),
+  hexists: readingValues(KIND_HASH, (call, hash) => (hash.get(call.text(2)) === undefined ? 0 : 1)),
+  hstrlen: readingValues(KIND_HASH, (call, hash) => hash.get(call.text(2))?.value.length ?? 0),
   hrandfield: reading(KIND_HASH, (call, hash) => hrandfield(call, hash!)),
   hscan: reading(KIND_HASH, (call, hash) =>
     scanCollection(

@@ -9,7 +9,7 @@ import { NULL_ARRAY, OK, type RespValue } from '../resp/value.ts';
 import type { Collection } from '../rows/collection.ts';
 import { KIND_LIST } from '../rows/names.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
-import { expectKind, reading, readingAny, writing, writingAny } from './collections.ts';
+import { expectKind, reading, readingAny, readingValues, writing, writingAny } from './collections.ts';
 import type { Call, Handler, HandlerTable } from './command.ts';
 import { positionAtEnd, positionBetween, type Side } from './positions.ts';
 import { ERROR_NO_KEY, errorReply } from './replies.ts';
@@ -208,7 +208,7 @@ export const LISTS_HANDLERS: HandlerTable = {
   rpushx: pushing('right', true),
   lpop: popping('left'),
   rpop: popping('right'),
-  llen: reading(KIND_LIST, (_, list) => list!.size),
+  llen: readingValues(KIND_LIST, (_, list) => list.size),
   lindex: reading(KIND_LIST, ({ args }, list) => {
     if (list!.kind === 0) return null;
     const name = positionAt(list!, args[2]!);

@@ -13,7 +13,7 @@ export interface Scored {
   readonly score: number;
 }
 
-export function scoreOf(set: Collection, member: ByteString): number | undefined {
+export function scoreOf(set: Pick<Collection, 'get'>, member: ByteString): number | undefined {
   const value = set.get(member);
   return value === undefined ? undefined : scoreOfValue(value);
 }

@@ -6,8 +6,9 @@ import { type ByteString, byteString, bytesOf } from '../base/bytes.ts';
 import { type RespValue, SetReply } from '../resp/value.ts';
 import type { Collection } from '../rows/collection.ts';
 import { KIND_SET } from '../rows/names.ts';
+import type { Values } from '../rows/values.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
-import { expectKind, reading, readingAny, writing, writingAny } from './collections.ts';
+import { expectKind, reading, readingAny, readingValues, writing, writingAny } from './collections.ts';
 import type { Call, Handler, HandlerTable } from './command.ts';
 import { pickCounted, pickSome, pickWithRepeats, randomOf } from './pick-random.ts';
 import { errorReply } from './replies.ts';
@@ -130,7 +131,7 @@ function srandmember(call: Call, set: Collection): RespValue {
   return member === undefined ? null : bytesOf(member);
 }
 
-function isMember(set: Collection, member: Uint8Array): number {
+function isMember(set: Values, member: Uint8Array): number {
   return set.get(byteString(member)) === undefined ? 0 : 1;
 }
 
@@ -144,10 +145,12 @@ export const SETS_HANDLERS: HandlerTable = {
   ),
   smove: writingAny((call, source, target) => smove(call, source!, target!)),
   spop: writingAny((call, set) => spop(call, set!)),
-  sismember: reading(KIND_SET, ({ args }, set) => isMember(set!, args[2]!)),
-  smismember: reading(KIND_SET, ({ args }, set) => args.slice(2).map((member) => isMember(set!, member))),
+  sismember: readingValues(KIND_SET, ({ args }, set) => isMember(set, args[2]!)),
+  smismember: readingValues(KIND_SET, ({ args }, set) =>
+    args.slice(2).map((member) => isMember(set, member)),
+  ),
   smembers: combined(union),
-  scard: reading(KIND_SET, (_, set) => set!.size),
+  scard: readingValues(KIND_SET, (_, set) => set.size),
   srandmember: readingAny((call, set) => srandmember(call, set!)),
   sinter: combined(intersection),
   sintercard: readingAny((call, ...sets) => sintercard(call, sets)),

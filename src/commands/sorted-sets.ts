@@ -8,8 +8,9 @@ import { DoubleReply, NULL_ARRAY, type RespValue } from '../resp/value.ts';
 import type { Collection } from '../rows/collection.ts';
 import { scoreOfValue } from '../rows/entries.ts';
 import { KIND_SORTED_SET } from '../rows/names.ts';
+import type { Values } from '../rows/values.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
-import { expectKind, reading, readingAny, writing, writingAny } from './collections.ts';
+import { expectKind, reading, readingAny, readingValues, writing, writingAny } from './collections.ts';
 import type { Call, Handler, HandlerTable } from './command.ts';
 import { pickCounted, pickWithRepeats, randomOf } from './pick-random.ts';
 import { errorReply } from './replies.ts';
@@ -244,7 +245,7 @@ function zrandmember(call: Call, set: Collection): RespValue {
   return replyOfScored(call, list, args.length === 4);
 }
 
-function scoreReply(set: Collection, member: ByteString): RespValue {
+function scoreReply(set: Values, member: ByteString): RespValue {
   return doubleOrNull(scoreOf(set, member));
 }
 
@@ -254,11 +255,11 @@ export const SORTED_SETS_HANDLERS: HandlerTable = {
   zrem: writing(KIND_SORTED_SET, ({ args }, set) =>
     args.slice(2).reduce((count, member) => count + (set!.delete(byteString(member)) ? 1 : 0), 0),
   ),
-  zscore: reading(KIND_SORTED_SET, (call, set) => scoreReply(set!, call.text(2))),
-  zmscore: reading(KIND_SORTED_SET, ({ args }, set) =>
-    args.slice(2).map((member) => scoreReply(set!, byteString(member))),
+  zscore: readingValues(KIND_SORTED_SET, (call, set) => scoreReply(set, call.text(2))),
+  zmscore: readingValues(KIND_SORTED_SET, ({ args }, set) =>
+    args.slice(2).map((member) => scoreReply(set, byteString(member))),
   ),
-  zcard: reading(KIND_SORTED_SET, (_, set) => set!.size),
+  zcard: readingValues(KIND_SORTED_SET, (_, set) => set.size),
   zcount: counting('score'),
   zlexcount: counting('member'),
   zrange: ranging(),

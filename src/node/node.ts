@@ -35,6 +35,7 @@ import type {
   TopologyDone,
   TopologyRequest,
   UpdateDone,
+  ValuesDone,
   VersionsChange,
   VersionsDone,
   WriteDone,
@@ -547,6 +548,10 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     mayBeClosed?: boolean,
   ): void {
     this.#requests.reads.readCollection(key, options, done, mayBeClosed);
+  }
+
+  readValues(key: ByteString, options: RequestOptions, done: ValuesDone): void {
+    this.#requests.reads.readValues(key, options, done);
   }
 
   readNow(key: ByteString, options: RequestOptions, isBrief = false): Row | null | undefined {

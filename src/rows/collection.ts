@@ -10,7 +10,7 @@
  */
 
 import { unreachable } from '../base/assert.ts';
-import type { ByteString } from '../base/bytes.ts';
+import { type ByteString, bytesOf } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { Ordered } from '../base/ordered.ts';
 import {
@@ -160,9 +160,10 @@ export class Collection {
     return entry === undefined ? undefined : this.#layout.valueOf(entry);
   }
 
-  /** Shows all names and values, in byte order. @throws CodedError as `get` */
-  each(see: (name: ByteString, value: NamedValue) => void): void {
-    for (const entry of this.#layout.entries.byName.slice()) see(entry.name, this.#layout.valueOf(entry));
+  /** All names and their values, in byte order. @throws CodedError as `get` */
+  pairs(): [Uint8Array, Uint8Array][] {
+    const layout = this.#layout;
+    return layout.entries.byName.slice().map((entry) => [bytesOf(entry.name), layout.valueOf(entry).value]);
   }
 
   /** All names, in byte order. */

@@ -215,6 +215,14 @@ export function findInRow(row: Row, name: ByteString): Sibling<Version> | undefi
   return found;
 }
 
+/** A reader of a row of siblings that stands at the count of its values. Undefined where they have no names, or there is a register. */
+export function namedValuesOf(row: Row): ByteReader | undefined {
+  const reader = new ByteReader(row, ROW_HEADER_BYTES);
+  if (reader.u8() !== formatVersionNamed) return undefined;
+  reader.skip(reader.u16() * eventBytes);
+  return reader.u8() === 0 ? reader : undefined;
+}
+
 type SeeWrite = (place: number, counter: number, time: number, logical: number) => void;
 
 /**
@@ -222,10 +230,8 @@ type SeeWrite = (place: number, counter: number, time: number, logical: number) 
  * event. False, and nothing is shown, for a row whose values have no names, or that has a register.
  */
 function seeWrites(row: Row, see: SeeWrite): boolean {
-  const reader = new ByteReader(row, ROW_HEADER_BYTES);
-  if (reader.u8() !== formatVersionNamed) return false;
-  reader.skip(reader.u16() * eventBytes);
-  if (reader.u8() !== 0) return false;
+  const reader = namedValuesOf(row);
+  if (reader === undefined) return false;
   for (let left = reader.u32(); left > 0; left--) {
     see(reader.u16(), reader.u48(), reader.u48(), reader.u16());
     reader.skip(namedHeadBytes - 16);

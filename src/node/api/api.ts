@@ -16,6 +16,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { Table } from '../../ring/table.ts';
 import type { Collection } from '../../rows/collection.ts';
 import type { Row, RowBody } from '../../rows/row.ts';
+import type { Values } from '../../rows/values.ts';
 import type { TopologyRequest } from '../../topology/request.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { MoveFigures } from './move-figures.ts';
@@ -70,6 +71,7 @@ export interface Versions {
   readonly context: Uint8Array;
 }
 
+export type ValuesDone = (error: CodedError | undefined, values: Values | undefined) => void;
 export type CollectionDone = (error: CodedError | undefined, collection: Collection | undefined) => void;
 
 export type VersionsDone = (error: CodedError | undefined, versions: Versions | undefined) => void;
@@ -333,6 +335,8 @@ export interface KeysApi {
    * @param mayBeClosed a large one need not be brought here: it is then `isClosed`
    */
   readCollection(key: ByteString, options: RequestOptions, done: CollectionDone, mayBeClosed?: boolean): void;
+  /** The same with `mayBeClosed`, and cheaper, for who needs no more than `Values`. Where it is left out, nothing is gained by it. */
+  readValues?(key: ByteString, options: RequestOptions, done: ValuesDone): void;
   /** A blind write or delete: it does not look at what was there. See `RequestOptions.context`. */
   write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void;
   /** Runs the update function or program registered as `operation` at the coordinator of the key's slot. */

@@ -14,8 +14,16 @@ import { rowKeyOf, rowKeySlot, rowKeyUserKey } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { isRowLive, rowExpireAt } from '../../rows/row.ts';
 import { isSiblingsRow, versionsOfRow, withoutFlushed } from '../../rows/siblings.ts';
+import { valuesOfRow } from '../../rows/values.ts';
 import { FORWARD_READ } from '../../wire/messages.ts';
-import type { CollectionDone, ReadDone, RequestOptions, UpdateDone, VersionsDone } from '../api/api.ts';
+import type {
+  CollectionDone,
+  ReadDone,
+  RequestOptions,
+  UpdateDone,
+  ValuesDone,
+  VersionsDone,
+} from '../api/api.ts';
 import type { NodeContext } from '../shared/context.ts';
 import type { StrictSlots } from '../strict/strict-slots.ts';
 import { type Admission, notAReplica } from './admission.ts';
@@ -122,6 +130,17 @@ export class Reads {
         const flushedUpTo = context.replica.flushes.of(rowKeyOf(key));
         answerWith(see, () => new Collection(versionsOfRow(row), context.wall(), flushedUpTo));
       }
+    };
+    this.read(key, options, false, show, true);
+  }
+
+  /** See `NodeApi.readValues`. */
+  readValues(key: ByteString, options: RequestOptions, done: ValuesDone): void {
+    const { replica, wall } = this.#context;
+    const rowKey = rowKeyOf(key);
+    const show: ReadDone = (error, row) => {
+      if (error !== undefined) done(error, undefined);
+      else answerWith(done, () => valuesOfRow(row, wall(), replica.flushes.of(rowKey)));
     };
     this.read(key, options, false, show, true);
   }

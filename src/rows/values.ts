@@ -1,0 +1,124 @@
+/**
+ * The values of a collection, for who only looks at them by name or as a whole.
+ *
+ * Mostly a reader sees just what the row holds: no value has expired, none was written twice at once, none lies in a part. Then they are read
+ * where they lie. To make a `Collection` of them takes a handful of objects for each.
+ */
+
+import type { ByteString } from '../base/bytes.ts';
+import { Collection, type NamedValue } from './collection.ts';
+import { EXPIRY_NAME, expiryOf, isCollectionKind, letterOf } from './names.ts';
+import { type Row, rowKind, type Stamp, stampTime } from './row.ts';
+import { namedValuesOf, versionsOfRow } from './siblings.ts';
+
+export type Values = Pick<Collection, 'kind' | 'isClosed' | 'size' | 'get' | 'pairs'>;
+
+/** @throws CodedError for what no row holds */
+export function valuesOfRow(row: Row | undefined, wall: number, flushedUpTo: Stamp): Values {
+  const places = row === undefined ? undefined : placesIn(row, wall, stampTime(flushedUpTo));
+  if (row === undefined || places === undefined) return new Collection(versionsOfRow(row), wall, flushedUpTo);
+  return new ValuesInRow(row, places);
+}
+
+/** Of each value so many numbers: where its name begins (behind the letter) and ends, where its bytes end, and when it expires. */
+const placeLength = 4;
+/** Between a name and its bytes: their length. */
+const lengthBytes = 4;
+
+/** Undefined unless all values of the row are shown. */
+function placesIn(row: Row, wall: number, flushedAt: number): number[] | undefined {
+  const kind = rowKind(row);
+  const reader = isCollectionKind(kind) ? namedValuesOf(row) : undefined;
+  if (reader === undefined) return undefined;
+  const letter = letterOf(kind).charCodeAt(0);
+  const places: number[] = [];
+  let lastName = 0;
+  let lastLength = -1;
+  for (let left = reader.u32(); left > 0; left--) {
+    reader.skip(8); // actor and counter
+    const time = reader.u48();
+    reader.skip(2); // logical
+    const expireAt = reader.u48();
+    const length = reader.u16();
+    const name = reader.offset;
+    reader.skip(length);
+    if (time <= flushedAt || hasCome(expireAt, wall) || length === 0) return undefined;
+    if (length === lastLength && isSameAt(row, name, lastName, length)) return undefined;
+    lastName = name;
+    lastLength = length;
+    if (row[name] === letter) {
+      reader.skip(reader.u32());
+      places.push(name + 1, name + length, reader.offset, expireAt);
+    } else if (length === 1 && row[name] === EXPIRY_NAME.charCodeAt(0)) {
+      const whole = expiryOf(reader.blob());
+      if (whole.begunAt !== 0 || hasCome(whole.expireAt, wall)) return undefined;
+    } else return undefined;
+  }
+  return places.length === 0 ? undefined : places;
+}
+
+function hasCome(expireAt: number, wall: number): boolean {
+  return expireAt !== 0 && expireAt <= wall;
+}
+
+/** From the end, where neighbours differ. */
+function isSameAt(bytes: Uint8Array, one: number, other: number, length: number): boolean {
+  for (let i = length - 1; i >= 0; i--) if (bytes[one + i] !== bytes[other + i]) return false;
+  return true;
+}
+
+class ValuesInRow implements Values {
+  readonly kind: number;
+  readonly isClosed = false;
+  readonly size: number;
+  readonly #row: Row;
+  readonly #places: readonly number[];
+
+  constructor(row: Row, places: readonly number[]) {
+    this.kind = rowKind(row);
+    this.size = places.length / placeLength;
+    this.#row = row;
+    this.#places = places;
+  }
+
+  get(name: ByteString): NamedValue | undefined {
+    const places = this.#places;
+    let [low, high] = [0, this.size];
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const at = middle * placeLength;
+      const order = this.#compare(places[at]!, places[at + 1]!, name);
+      if (order < 0) low = middle + 1;
+      else if (order > 0) high = middle;
+      else {
+        const value = this.#row.subarray(places[at + 1]! + lengthBytes, places[at + 2]);
+        return { value, expireAt: places[at + 3]! };
+      }
+    }
+    return undefined;
+  }
+
+  #compare(from: number, to: number, name: ByteString): number {
+    const length = Math.min(to - from, name.length);
+    for (let i = 0; i < length; i++) {
+      const order = this.#row[from + i]! - name.charCodeAt(i);
+      if (order !== 0) return order;
+    }
+    return to - from - name.length;
+  }
+
+  pairs(): [Uint8Array, Uint8Array][] {
+    const { buffer, byteOffset } = this.#row;
+    const places = this.#places;
+    const pairs: [Uint8Array, Uint8Array][] = [];
+    for (let at = 0; at < places.length; at += placeLength) {
+      const name = places[at]!;
+      const value = places[at + 1]! + lengthBytes;
+      pairs.push([
+        new Uint8Array(buffer, byteOffset + name, value - lengthBytes - name),
+        new Uint8Array(buffer, byteOffset + value, places[at + 2]! - value),
+      ]);
+    }
+    return pairs;
+  }
+}
