@@ -41,7 +41,23 @@ export interface SlotTransaction {
 }
 
 export function encodeTransaction(transaction: SlotTransaction): readonly Uint8Array[] {
-  const { database, watched, protocol = 2, eventClasses, rights, commands } = transaction;
+  const { commands } = transaction;
+  const all = [headOf(transaction), countsOf(commands)];
+  for (const args of commands) for (const arg of args) all.push(arg);
+  return all;
+}
+
+/** Each change of a collection is a transaction of one command, so the usual heads and counts are made once: by database, and by count. */
+const plainHeads: readonly Uint8Array[] = Array.from({ length: DATABASE_COUNT }, (_, database) =>
+  Uint8Array.of(database, 0, 0, 0, 0),
+);
+const singleCounts: readonly Uint8Array[] = Array.from({ length: 16 }, (_, count) =>
+  Uint8Array.of(0, 0, 0, count),
+);
+
+function headOf({ database, watched, protocol = 2, eventClasses, rights }: SlotTransaction): Uint8Array {
+  const hasMore = protocol === 3 || eventClasses !== 0 || rights !== undefined;
+  if (!hasMore && watched.length === 0) return plainHeads[database]!;
   const writer = briefWriter(64);
   writer.u8(database);
   writer.u32(watched.length);
@@ -51,16 +67,20 @@ export function encodeTransaction(transaction: SlotTransaction): readonly Uint8A
     writer.blob(context);
   }
   // Released nodes read no further.
-  if (protocol === 3 || eventClasses !== 0 || rights !== undefined) {
+  if (hasMore) {
     writer.u8(protocol);
     writer.u16(eventClasses);
     if (rights !== undefined) writer.blob(rights);
   }
+  return writer.view();
+}
+
+function countsOf(commands: SlotTransaction['commands']): Uint8Array {
+  const single = commands.length === 1 ? singleCounts[commands[0]!.length] : undefined;
+  if (single !== undefined) return single;
   const counts = briefWriter(4 * commands.length);
   for (const args of commands) counts.u32(args.length);
-  const all = [writer.view(), counts.view()];
-  for (const args of commands) for (const arg of args) all.push(arg);
-  return all;
+  return counts.view();
 }
 
 /** Whether a transaction depends on keys that were watched. */

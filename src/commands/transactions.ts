@@ -253,8 +253,7 @@ class Execution {
 export function performTogether(calls: readonly Call[], then: () => void = () => {}): void {
   const [first] = calls as [Call];
   const { data, key, requestOptions, session, node } = first;
-  const queued = calls.map(({ command, args, keys }) => ({ index: command.index, args, keys }));
-  bringSources(first, queued, (commands) => {
+  const send = (commands: readonly (readonly Uint8Array[])[]): void => {
     const { database, protocol } = session;
     const { eventClasses } = data;
     const rights = rightsOf(session);
@@ -268,13 +267,17 @@ export function performTogether(calls: readonly Call[], then: () => void = () =>
       const replies = error === undefined ? decodeReplies(reply) : undefined;
       if (replies !== undefined && replies.length > calls.length)
         publishAll(node, replies.slice(calls.length).map(publishedOf), () => {});
-      for (const [at, call] of calls.entries()) {
-        if (replies === undefined) call.fail(error!);
-        else call.reply(replies[at]!);
+      for (let at = 0; at < calls.length; at++) {
+        if (replies === undefined) calls[at]!.fail(error!);
+        else calls[at]!.reply(replies[at]!);
       }
       then();
     });
-  });
+  };
+  if (calls.some(({ command }) => command.spec.group === 'scripting')) {
+    const queued = calls.map(({ command, args, keys }) => ({ index: command.index, args, keys }));
+    bringSources(first, queued, send);
+  } else send(calls.map(({ args }) => args));
 }
 
 /** Nothing was written, as one of them cannot be carried out, or not with the others: that is no reason to refuse them all. */

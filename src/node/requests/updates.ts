@@ -9,6 +9,7 @@ import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { isSamePolicy } from '../../coordinator/policy.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
+import type { NodeId } from '../../ports/transport.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeyUserKey } from '../../rows/key.ts';
@@ -16,10 +17,11 @@ import { FORWARD_UPDATE } from '../../wire/messages.ts';
 import type { Program, RequestOptions, UpdateDone, UpdateFunction, UpdateReply } from '../api/api.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { deadlineError } from '../shared/context.ts';
+import { ServedByOther } from '../shared/served-by-other.ts';
 import type { StrictSlots } from '../strict/strict-slots.ts';
 import { type Admission, notAReplica } from './admission.ts';
-import { writeUpdateCall } from './forward-codec.ts';
-import { type ForwardDone, ForwardFlight, orByOther } from './forward-flight.ts';
+import { type UpdateCall, writeUpdateCall } from './forward-codec.ts';
+import { type ForwardDone, ForwardFlight } from './forward-flight.ts';
 import type { Policies } from './policies.ts';
 import { knowsPrograms, programUnknown } from './protocol-5.ts';
 import type { RequestParts } from './request-parts.ts';
@@ -93,39 +95,33 @@ export class Updates {
     const needed = Math.max(policy.r, policy.w);
     const alone = plan.primary === undefined && this.#admission.canStandIn(plan, policy, needed);
     const here = plan.selfIsReplica ? plan.primary : alone ? plan.standIns[0] : undefined;
-    const request = {
-      kind: FORWARD_UPDATE,
-      key,
-      policy,
-      targets: plan.replicas,
-      repeatable: false,
-      body: (writer: ByteWriter, isWhole: boolean) =>
-        writeUpdateCall(writer, { operation, args }, context.scripts, isWhole),
-    };
-    const updateHere = (): void => {
-      const answer: ForwardDone = (error, _row, reply, progress) => done(error, reply, progress);
-      const heard = orByOther(context, request, deadline, answer);
-      const updated: UpdateDone = (error, reply, progress) => heard(error, undefined, reply, progress);
-      const other = plan.primary === context.self ? context.collections.elsewhere(slot) : undefined;
-      if (other !== undefined && !this.#strict.isLed(policy, slot)) updated(other, null, undefined);
-      else this.#updateHere(slot, { known, key, args, policy, deadline, done: updated });
-    };
+    const update = { known, operation, key, args, slot, policy, deadline, done };
     if (here === context.self || (forwarded && (plan.selfIsTarget || alone))) {
-      updateHere();
+      this.#updateHere(update);
     } else if (forwarded) {
       done(notAReplica('fail'), null, undefined);
     } else if (typeof known !== 'function' && !knowsPrograms(context, plan.primary)) {
       done(programUnknown(plan.primary!), null, undefined);
     } else {
       // Without any replica the first stand-in is where updates of the slot meet.
-      const live = plan.replicas.filter((id) => plan.remotesLive.includes(id));
-      request.targets = alone ? plan.standIns.slice(0, 1) : live;
-      new ForwardFlight(context, request, deadline, (error, _row, reply, progress) => {
-        const now = this.#admission.standInAfter(error, slot, policy, needed);
-        if (now === undefined) done(error, reply, progress);
-        else updateHere();
-      }).start();
+      const targets = alone
+        ? plan.standIns.slice(0, 1)
+        : plan.replicas.filter((id) => plan.remotesLive.includes(id));
+      this.#forward(update, targets, (error, _row, reply, progress) => {
+        if (this.#admission.standInAfter(error, slot, policy, needed) === undefined)
+          done(error, reply, progress);
+        else this.#updateHere(update);
+      });
     }
+  }
+
+  #forward(update: Update, targets: readonly NodeId[], done: ForwardDone): void {
+    const context = this.#context;
+    const { key, policy, deadline } = update;
+    const body = (writer: ByteWriter, isWhole: boolean): void =>
+      writeUpdateCall(writer, update, context.scripts, isWhole);
+    const request = { kind: FORWARD_UPDATE, key, policy, targets, repeatable: false, body };
+    new ForwardFlight(context, request, deadline, done).start();
   }
 
   /** See `NodeApi.takesPrograms`. */
@@ -160,14 +156,25 @@ export class Updates {
     };
   }
 
-  #updateHere(slot: number, { known, key, args, policy, deadline, done }: Update): void {
+  #updateHere(update: Update): void {
+    const { known, key, args, slot, policy, deadline } = update;
+    const done: UpdateDone = (error, reply, progress) => {
+      if (error instanceof ServedByOther) this.#sendOn(update, error.other);
+      else update.done(error, reply, progress);
+    };
+    const { collections, plans, self } = this.#context;
+    const isLed = this.#strict.isLed(policy, slot);
+    const other = !isLed && plans.of(slot).primary === self ? collections.elsewhere(slot) : undefined;
+    if (other !== undefined) {
+      done(other, null, undefined);
+      return;
+    }
     if (deadline <= this.#context.now()) {
       done(deadlineError(this.#context, 'update', 'fail'), null, undefined);
       return;
     }
     try {
       const { keys, run } = programOf(known, key, args);
-      const isLed = this.#strict.isLed(policy, slot);
       const policyOf = this.#policiesFrom(key, policy, slot);
       for (const each of keys) policyOf(each);
       const program = { keys, run, policyOf, deadline, done };
@@ -177,13 +184,18 @@ export class Updates {
       done(error, null, undefined);
     }
   }
+
+  /** Another node is to carry out what this one was about to. */
+  #sendOn(update: Update, other: NodeId): void {
+    this.#forward(update, [other], (error, _row, reply, progress) => update.done(error, reply, progress));
+  }
 }
 
-/** An update or program that this node is to carry out. */
-interface Update {
+/** An update or program that was admitted. */
+interface Update extends UpdateCall {
   readonly known: UpdateFunction | Program;
   readonly key: ByteString;
-  readonly args: readonly Uint8Array[];
+  readonly slot: number;
   readonly policy: Policy;
   readonly deadline: number;
   readonly done: UpdateDone;
