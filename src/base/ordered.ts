@@ -13,14 +13,14 @@ export interface Spot {
 
 export class Ordered<T> {
   /** None of them is empty, but for the only one. */
-  #blocks: T[][] = [[]];
+  #blocks: T[][];
   #size = 0;
 
   /** @param items in order; the array is kept where it is short */
   constructor(items: T[] = []) {
-    if (items.length > 0) this.#blocks = [];
-    if (items.length <= blockItems && items.length > 0) this.#blocks.push(items);
+    if (items.length <= blockItems) this.#blocks = [items];
     else {
+      this.#blocks = [];
       // Half full, so that the next items find room.
       for (let from = 0; from < items.length; from += blockItems / 2)
         this.#blocks.push(items.slice(from, from + blockItems / 2));

@@ -32,7 +32,7 @@ import {
   letterOf,
   partsLetterOf,
 } from './names.ts';
-import type { Entry, NamedValue, Part } from './part.ts';
+import type { Entry, NamedValue } from './part.ts';
 import {
   bytesOfEntry,
   deletedIn,
@@ -66,6 +66,8 @@ export interface WriterMark {
 export type Prune = (rowKey: RowKey, set: RowVersions) => RowVersions;
 
 const unpruned: Prune = (_, set) => set;
+const noMark = (): never => unreachable('who only looks at a collection gives no marks' as never);
+const noSeries: readonly ByteString[] = [];
 
 /** A change that can be taken back. */
 interface Step {
@@ -83,11 +85,11 @@ export class Collection {
   /** When it expires then, by its policy: wall milliseconds; 0 never. */
   expireAtNew = 0;
   /** The next mark of who changes it. Only where it can be changed. */
-  mark: () => WriterMark = () => unreachable('who only looks at a collection gives no marks' as never);
+  mark: () => WriterMark = noMark;
   /** Whether it may lie in several rows: not where a storage drops some of them by itself. */
   mayPart = false;
   /** Series that the head told of before the last change, and does not now: their parts can go. */
-  seriesLeft: readonly ByteString[] = [];
+  seriesLeft: readonly ByteString[] = noSeries;
   /** The head that was written last has values of others, too, that are not shown here. */
   isBehind = false;
   #kind = 0;
@@ -332,30 +334,29 @@ export class Collection {
     const isTooLarge = this.mayPart && this.#bytes > this.#partLimits.headBytes && written.length > 0;
     if (isTooLarge) layout.parts ??= new Parts(this.#partLimits);
     const { parts, head } = layout;
-    const placed = parts?.place(written, origins, event) ?? new Map<Part, Entry[]>();
     const keeps = this.#keeper(origins);
-    for (const [part, entries] of placed) {
-      const own = rowKey + part.element;
-      const before = layout.versionsOf(part);
-      // Only of one with values is it sure that its row is the one that was laid on.
-      if (part.entries.length > 0) bases?.set(own, part.stamp);
-      const next = entries.map((entry) => this.#sibling(entry, event));
-      const row = rowOfVersions(own, prune(own, changeIn(before, before, event, keeps, next)))!;
-      rows.set(own, row);
-      parts!.wrote(part, row);
-      layout.wrote(part, entries, origins);
+    if (parts !== undefined) {
+      for (const [part, entries] of parts.place(written, origins, event)) {
+        const own = rowKey + part.element;
+        const before = layout.versionsOf(part);
+        // Only of one with values is it sure that its row is the one that was laid on.
+        if (part.entries.length > 0) bases?.set(own, part.stamp);
+        const next = entries.map((entry) => this.#sibling(entry, event));
+        const row = rowOfVersions(own, prune(own, changeIn(before, before, event, keeps, next)))!;
+        rows.set(own, row);
+        parts.wrote(part, row);
+        layout.wrote(part, entries, origins);
+      }
     }
     const inHead = parts === undefined ? written : [];
+    const said = [...this.#digests(seen, event), ...this.#asides(seen, event)];
     const next = inHead.map((entry) => this.#sibling(entry, event));
-    const told = seriesIn(seen.siblings, this.#kind);
-    for (const [series, digest] of (this.isCollection && !this.isClosed && parts?.series) || []) {
-      if (isSameDigest(told.get(series), digest)) continue;
-      next.push(this.#said(partsLetterOf(this.#kind) + series, digestValue(digest), event));
+    let keepsInHead = keeps;
+    if (said.length > 0) {
+      next.push(...said);
+      next.sort((a, b) => (a.name! < b.name! ? -1 : 1));
+      keepsInHead = (sibling) => keeps(sibling) && !said.some(({ name }) => name === sibling.name);
     }
-    next.push(...this.#asides(seen, event));
-    next.sort((a, b) => (a.name! < b.name! ? -1 : 1));
-    const isSaid = new Set(next.map(({ name }) => name));
-    const keepsInHead = (sibling: Sibling<Version>): boolean => !isSaid.has(sibling.name) && keeps(sibling);
     const row = rowOfVersions(rowKey, prune(rowKey, changeIn(held, seen, event, keepsInHead, next)))!;
     rows.set(rowKey, row);
     this.isBehind = held !== seen && held.siblings.some((sibling) => !covers(seen.vector, sibling.event));
@@ -392,6 +393,10 @@ export class Collection {
     const letterOfSeries = letter.toUpperCase();
     const isAnew = this.#steps.some(({ name }) => name === undefined);
     if (this.#isAllShown && !isAnew) {
+      if (origins.size === 1) {
+        const only = letter + origins.keys().next().value;
+        return ({ name }) => name !== only;
+      }
       const changed: Set<ByteString> = new Set();
       for (const own of origins.keys()) changed.add(letter + own);
       return ({ name = '' }) => !changed.has(name);
@@ -414,6 +419,19 @@ export class Collection {
     return { event, name, value: { kind: this.#kind, expireAt, value } };
   }
 
+  /** What the head says of its series, where it is news. */
+  #digests(seen: RowVersions, event: WriteEvent): Sibling<Version>[] {
+    const said: Sibling<Version>[] = [];
+    const { parts } = this.#layout;
+    if (parts === undefined || !this.isCollection || this.isClosed) return said;
+    const told = seriesIn(seen.siblings, this.#kind);
+    for (const [series, digest] of parts.series) {
+      if (isSameDigest(told.get(series), digest)) continue;
+      said.push(this.#said(partsLetterOf(this.#kind) + series, digestValue(digest), event));
+    }
+    return said;
+  }
+
   /** What the head says beside its values, where it is news. */
   #asides(seen: RowVersions, event: WriteEvent): Sibling<Version>[] {
     const said: Sibling<Version>[] = [];
@@ -428,10 +446,12 @@ export class Collection {
       said.push(this.#said(EXPIRY_NAME, expiryValue(lifetime), event));
     }
     const told = seen.siblings.filter(({ name = '' }) => isSeriesName(name));
+    this.seriesLeft = noSeries;
+    if (told.length === 0) return said;
     const isLeft = ({ name, value }: Sibling<Version>): boolean =>
       value.kind === this.#kind && this.#layout.parts?.series.has(name!.slice(1)) === true;
     this.seriesLeft = told.filter((one) => !isLeft(one)).map(({ name }) => name!.slice(1));
-    if (told.length > 0 && !told.some(isLeft)) {
+    if (!told.some(isLeft)) {
       const deleted = deletedValue(prunedByHorizon(mergeVectors(deletedIn(seen), seen.vector), []));
       said.push(this.#said(DELETED_NAME, deleted, event));
     }

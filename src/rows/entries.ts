@@ -42,12 +42,12 @@ const isHashedBefore: IsBefore = (one, other) => {
 export class Entries {
   readonly byName: Ordered<Entry>;
   /** Other orders that somebody asked for: from then on they are kept up to date. */
-  readonly #others: Map<IsBefore, Ordered<Entry>> = new Map();
+  #others: Map<IsBefore, Ordered<Entry>> | undefined = undefined;
 
   /** @param entries by name @param byScore the same, by score */
   constructor(entries: Entry[] = [], byScore?: Entry[]) {
     this.byName = new Ordered(entries);
-    if (byScore !== undefined) this.#others.set(isLower, new Ordered(byScore));
+    if (byScore !== undefined) this.#others = new Map([[isLower, new Ordered(byScore)]]);
   }
 
   /** Of a sorted set: by score, then by name. */
@@ -61,6 +61,7 @@ export class Entries {
   }
 
   #ordered(isBefore: IsBefore, numberOf: (entry: Entry) => number): Ordered<Entry> {
+    this.#others ??= new Map();
     let order = this.#others.get(isBefore);
     if (order === undefined) {
       // The order of names is there: numbers alone are sorted, which takes a tenth of the time.
@@ -82,7 +83,7 @@ export class Entries {
 
   /** From now on only the order of names is kept up to date. */
   forgetOrders(): void {
-    this.#others.clear();
+    this.#others = undefined;
   }
 
   spotOf(name: ByteString): Spot {
@@ -100,6 +101,7 @@ export class Entries {
     if (before === undefined) this.byName.insert(spot, after!);
     else if (after === undefined) this.byName.remove(spot);
     else this.byName.replace(spot, after);
+    if (this.#others === undefined) return;
     for (const [isBefore, order] of this.#others) {
       if (before !== undefined) order.remove(order.find((entry) => isBefore(entry, before)));
       if (after !== undefined)

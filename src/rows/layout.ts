@@ -15,6 +15,8 @@ import { findInRow, type RowVersions, type Version, versionsOfRow } from './sibl
 
 const noValue: NamedValue = { value: new Uint8Array(0), expireAt: 0 };
 
+const noRow = (): undefined => undefined;
+
 /** The part that was read last, and all that its row holds, if more than one value was asked of it. */
 let lastRead: { part: Part; stamp: Stamp; values: Map<ByteString, Sibling<Version>> | undefined } | undefined;
 
@@ -52,9 +54,9 @@ export class Layout {
   /** Told of that before anybody is: they may have it looked for, and throw for whoever needs it to come again. */
   onLost: (() => void) | undefined = undefined;
   /** The row of a part, by its element. */
-  rowOf: (element: ByteString) => Row | undefined = () => undefined;
+  rowOf: (element: ByteString) => Row | undefined = noRow;
   /** Fields that expire one day. */
-  readonly #expiring: Set<ByteString> = new Set();
+  #expiring: Set<ByteString> | undefined = undefined;
   /** While it is closed: brings the values of all parts in order. */
   #sorter: EntrySorter | undefined = undefined;
   /** Parts that changed meanwhile. */
@@ -74,7 +76,7 @@ export class Layout {
       for (const name of series.keys()) this.parts.series.set(name, [0, 0]);
     }
     this.head.entries = entriesOf(siblings, kind, this.head);
-    this.entries = new Entries([...this.head.entries]);
+    this.entries = new Entries(this.head.entries.slice());
     if (this.isClosed) {
       this.#sorter = new EntrySorter(kind === KIND_SORTED_SET);
       this.#sorter.add(this.head.entries);
@@ -132,7 +134,10 @@ export class Layout {
 
   #settle(entry: Entry, part: Part): void {
     const value = entry.value as NamedValue;
-    if (value.expireAt > 0) this.#expiring.add(entry.name);
+    if (value.expireAt > 0) {
+      this.#expiring ??= new Set();
+      this.#expiring.add(entry.name);
+    }
     entry.part = part;
     if (part !== this.head) entry.value = this.#kept(value);
   }
@@ -227,6 +232,7 @@ export class Layout {
 
   /** Time has passed: fields expire. */
   expire(wall: number): void {
+    if (this.#expiring === undefined) return;
     for (const name of this.#expiring) {
       const entry = this.entries.get(name);
       const { expireAt } = entry === undefined ? noValue : this.valueOf(entry);

@@ -241,6 +241,16 @@ function seeWrites(row: Row, see: SeeWrite): boolean {
   return true;
 }
 
+/** Whether the vector of a row of siblings names an actor of whom this holds. Nothing else of the row is looked at. */
+export function hasActor(row: Row, isWanted: (actor: number) => boolean): boolean {
+  const reader = new ByteReader(row, ROW_HEADER_BYTES + 1);
+  for (let left = reader.u16(); left > 0; left--) {
+    if (isWanted(reader.u48())) return true;
+    reader.skip(eventBytes - 6);
+  }
+  return false;
+}
+
 /** Of each actor that made values of a row of siblings the latest of these writes. @throws CodedError as `versionsOfRow` */
 export function writesIn(row: Row): readonly WriteEvent[] {
   const latest: (WriteEvent | undefined)[] = [];
@@ -450,7 +460,7 @@ export function withoutFlushed(rowKey: RowKey, row: Row, flushedUpTo: Stamp): Ro
   const flushedAt = stampTime(flushedUpTo);
   if (flushedAt === 0 || !isSiblingsRow(row) || rowOldestTime(row) > flushedAt) return row;
   const set = versionsOfRow(row);
-  const living = withoutDead(set, (event) => compareStamps(encodeStamp(event), flushedUpTo) <= 0);
+  const living = withoutDead(set, (event) => isFlushed(event, flushedUpTo));
   return living === set ? row : rowOfVersions(rowKey, living)!;
 }
 
@@ -504,8 +514,9 @@ const endless: LifetimeNow = { said: { expireAt: 0, begunAt: 0 }, isOver: false,
 /** The time of a collection by what its head says, and by now: it may be over. */
 function lifetimeAt(head: readonly Sibling<Version>[], wall: number, flushedUpTo: Stamp): LifetimeNow {
   if (!head.some(({ name }) => name === EXPIRY_NAME)) return endless;
-  const isFlushed = flushedBy(flushedUpTo);
-  const said = lifetimeOf(head.filter(({ name, event }) => name === EXPIRY_NAME && !isFlushed(event)));
+  const said = lifetimeOf(
+    head.filter(({ name, event }) => name === EXPIRY_NAME && !isFlushed(event, flushedUpTo)),
+  );
   const isOver = said.expireAt !== 0 && said.expireAt <= wall;
   return { said, isOver, begunAt: isOver ? Math.max(said.begunAt, said.expireAt) : said.begunAt };
 }
@@ -524,17 +535,15 @@ function isAliveSince(
   wall: number,
   flushedUpTo: Stamp,
 ): (sibling: Sibling<Version>) => boolean {
-  const isFlushed = flushedBy(flushedUpTo);
   return ({ event, name, value }) =>
     (value.expireAt === 0 || value.expireAt > wall) &&
     !(name !== undefined && event.time < begunAt) &&
     !isAside(name) &&
-    !isFlushed(event);
+    !isFlushed(event, flushedUpTo);
 }
 
-function flushedBy(flushedUpTo: Stamp): (event: WriteEvent) => boolean {
-  const flushedAt = stampTime(flushedUpTo);
-  return (event) => event.time <= flushedAt && compareStamps(encodeStamp(event), flushedUpTo) <= 0;
+function isFlushed(event: WriteEvent, flushedUpTo: Stamp): boolean {
+  return event.time <= stampTime(flushedUpTo) && compareStamps(encodeStamp(event), flushedUpTo) <= 0;
 }
 
 /** What a reader sees of a version set: not what is past its time, nor what a flush declared dead. */

@@ -14,7 +14,7 @@ import type { RedoRecords } from '../../replica/redo-records.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { Row, Stamp } from '../../rows/row.ts';
 import { rowStamp, stampTime } from '../../rows/row.ts';
-import { isSiblingsRow, writesIn } from '../../rows/siblings.ts';
+import { hasActor, isSiblingsRow, writesIn } from '../../rows/siblings.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeLimits } from '../api/options.ts';
 import type { Links } from '../peers/links.ts';
@@ -83,7 +83,8 @@ export function observeRow(context: NodeContext, row: Row): void {
   observeStamp(context, rowStamp(row));
   if (!isSiblingsRow(row)) return;
   try {
-    context.peerRecords.wrote(writesIn(row));
+    const { peerRecords } = context;
+    if (hasActor(row, (actor) => peerRecords.isOfMember(actor))) peerRecords.wrote(writesIn(row));
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
   }

@@ -154,6 +154,12 @@ export class PeerRecords {
     this.acknowledged(id, stampTime(stamp), stampLogical(stamp));
   }
 
+  /** Whether an actor is known as the disk of a member. */
+  isOfMember(actor: number): boolean {
+    for (const record of this.#records.values()) if (record.known && record.actor === actor) return true;
+    return false;
+  }
+
   /**
    * A row came that holds values of these writes. Siblings are durable where they were made before anybody else is
    * sent them, so the disk of a member whose actor made one has come as far. Stored with the row: should that disk
