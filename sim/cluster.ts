@@ -82,6 +82,8 @@ export class Machine {
   slowUs = 0;
   /** When a slow machine will have worked off what it was given. */
   busyUntil = 0;
+  /** Since when it waits for its storage to take a batch. */
+  writingSince: Micros | undefined = undefined;
 
   constructor(index: number, id: NodeId, clock: SimClock, disk: SimDisk) {
     this.index = index;
@@ -196,7 +198,12 @@ export class Cluster {
     const complete = (run: () => void): void => this.#run(machine, life, run);
     const storage = this.#read(machine, () => machine.disk.open({ complete, log }));
     if (storage === undefined) return;
+    machine.writingSince = undefined;
+    storage.onWrite = () => {
+      machine.writingSince ??= this.#schedule.now;
+    };
     storage.onDone = (entries, failed) => {
+      machine.writingSince = undefined;
       this.#trace.events++;
       this.#trace.add(this.#schedule.now, EVENT.diskDone, index, entries, failed ? 1 : 0);
     };

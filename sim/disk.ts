@@ -225,6 +225,8 @@ export class SimDisk {
 }
 
 export class SimStorage extends EngineStorage {
+  /** Called when a batch is handed in. */
+  onWrite: (() => void) | undefined;
   /** Called at each completion, for the trace. */
   onDone: ((entries: number, failed: boolean) => void) | undefined;
   /** Batches that were handed in and are not done, in order; those that failed stay: a part of one may be stored all the same. */
@@ -252,6 +254,7 @@ export class SimStorage extends EngineStorage {
     durability: Durability,
     done: (error?: CodedError) => void,
   ): void {
+    this.onWrite?.();
     this.batches.add(batch);
     if (durability === 'interval' && this.#disk !== undefined) this.#disk.isAtWork = true;
     super.write(batch, durability, (error) => {

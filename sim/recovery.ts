@@ -35,6 +35,8 @@ const stableForMs = 2500;
 
 /** A write may be on its way to some replicas for so long, milliseconds. */
 const underwayMs = 1100;
+/** A write that has waited so long for its disk was begun while that was slow, milliseconds. */
+const slowWriteMs = 200;
 /** Between two looks, milliseconds. */
 const lookEveryMs = 20;
 /** Nodes are asked for their status every so many looks. */
@@ -142,6 +144,9 @@ export class Recovery {
     const { pending } = this.#workload;
     const ills = pending > 0 ? [`${pending} requests are not answered`] : [];
     for (const machine of this.#cluster.present) {
+      // Its request may have been given up, and replicas are equal only until it is done.
+      const waitedMs = (this.#schedule.now - (machine.writingSince ?? Number.POSITIVE_INFINITY)) / 1000;
+      if (waitedMs > slowWriteMs) ills.push(`${machine.id} waits for its disk`);
       if (!machine.node || !machine.ready) ills.push(`${machine.id} is not ready`);
       else {
         for (const member of machine.node.members()) {
