@@ -140,6 +140,7 @@ async function clusterOf(source: string): Promise<Run> {
   while (clients.some((client) => client.ask('EXISTS ready').includes('LOADING'))) turn();
 
   return (work, count) => {
+    const commandsOf = works[work]!;
     const began = process.cpuUsage();
     const underway = clients.map((client) => ({ client, answers: [] as ReturnType<typeof client.send>[] }));
     let left = count;
@@ -156,7 +157,7 @@ async function clusterOf(source: string): Promise<Run> {
         left--;
         waiting++;
         const { session } = one.client;
-        const commands = works[work]!(work === 'fill' ? left : below(keys));
+        const commands = commandsOf(work === 'fill' ? left : below(keys));
         for (const [at, command] of commands.entries()) {
           session.hasMoreInput = at < commands.length - 1;
           one.answers.push(one.client.send(command));
