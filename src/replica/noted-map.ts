@@ -5,6 +5,7 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
+import { youngCopy } from '../base/young-map.ts';
 import type { Notes } from './notes.ts';
 import type { StoredWaiter } from './write-batch.ts';
 
@@ -12,8 +13,7 @@ interface Version<V> {
   readonly value: V;
   /** The version that this one followed, until it is durable. */
   before: Version<V> | undefined;
-  /** It did not become durable. */
-  isLost: boolean;
+  fate: 'laid' | 'durable' | 'lost';
 }
 
 export interface NotedMapOptions<V> {
@@ -25,9 +25,13 @@ export interface NotedMapOptions<V> {
   readonly returned?: (value: V) => void;
 }
 
+/** Each so many releases the map is copied: see `youngCopy`. */
+const releasesPerCopy = 64;
+
 export class NotedMap<V> {
   readonly #options: NotedMapOptions<V>;
-  readonly #versions: Map<number, Version<V>> = new Map();
+  #versions: Map<number, Version<V>> = new Map();
+  #releases = 0;
 
   constructor(options: NotedMapOptions<V>) {
     this.#options = options;
@@ -47,21 +51,22 @@ export class NotedMap<V> {
 
   /** A value as it was read from storage; one that was set since is newer. */
   load(key: number, value: V): void {
-    if (!this.#versions.has(key)) this.#versions.set(key, { value, before: undefined, isLost: false });
+    if (!this.#versions.has(key)) this.#versions.set(key, { value, before: undefined, fate: 'durable' });
   }
 
   /** @param done told when the value is durable, or that it is not; then with a later one, if there is one by now */
   set(key: number, value: V, done: (error: CodedError | undefined, later?: V) => void): void {
-    const version = { value, before: this.#versions.get(key), isLost: false };
+    const version: Version<V> = { value, before: this.#versions.get(key), fate: 'laid' };
     this.#versions.set(key, version);
     const { notes, nameOf, encode } = this.#options;
     const stored = (error: CodedError | undefined): void => {
       if (error === undefined) {
         version.before = undefined;
+        version.fate = 'durable';
         done(undefined);
         return;
       }
-      version.isLost = true;
+      version.fate = 'lost';
       const now = this.#versions.get(key);
       if (now === version) this.#goBack(key, version);
       done(error, now === version ? undefined : now?.value);
@@ -76,14 +81,24 @@ export class NotedMap<V> {
     notes.whenDurable(nameOf(key), waiter);
   }
 
+  /** Forgets a value and leaves its note, if it is durable. Says whether it was. */
+  release(key: number): boolean {
+    if (this.#versions.get(key)?.fate !== 'durable') return false;
+    this.#versions.delete(key);
+    if (++this.#releases % releasesPerCopy === 0) this.#versions = youngCopy(this.#versions);
+    return true;
+  }
+
+  /** Deletes the note, also of a value that was released. */
   delete(key: number): void {
     const { notes, nameOf } = this.#options;
-    if (this.#versions.delete(key)) notes.lay(nameOf(key), undefined, undefined);
+    this.#versions.delete(key);
+    notes.lay(nameOf(key), undefined, undefined);
   }
 
   #goBack(key: number, { before }: Version<V>): void {
     let last = before;
-    while (last?.isLost) last = last.before;
+    while (last?.fate === 'lost') last = last.before;
     if (last === undefined) {
       this.#versions.delete(key);
       return;

@@ -15,18 +15,16 @@ import { sealed, sealedInPlace, unsealedBody } from '../base/sealed-note.ts';
 import { Slab } from '../base/slab.ts';
 import { type Ballot, compareBallots, isBelow, readBallot, writeBallot } from '../paxos/ballot.ts';
 import type { Storage } from '../ports/storage.ts';
+import { SLOT_COUNT } from '../ring/slots.ts';
 import { META_PREFIX, type RowKey, rowKeySlot } from '../rows/key.ts';
 import { type Row, rowTime } from '../rows/row.ts';
 import { AllStored } from './all-stored.ts';
+import { CalmRecords, type RecordId } from './calm-records.ts';
 import { NotedMap } from './noted-map.ts';
 import type { Replica } from './replica.ts';
 import type { StoredWaiter } from './write-batch.ts';
 
-/** Which record it is: those of a ballot are numbered from 1. */
-export interface RecordId {
-  readonly ballot: Ballot;
-  readonly number: number;
-}
+export type { RecordId };
 
 export interface RedoRecord extends RecordId {
   /**
@@ -38,12 +36,17 @@ export interface RedoRecord extends RecordId {
   readonly rows: ReadonlyMap<RowKey, Row>;
 }
 
+/** Of a slot that is not calm (`calm-records.ts`). */
 interface SlotState {
   readonly record: RedoRecord;
   /** The latest that is known to be decided: this one, or one before it. Forgotten at a restart. */
   decided: RecordId | undefined;
   /** The rows of the record are among ours. Forgotten at a restart. */
   isApplied: boolean;
+  /** Durably so. */
+  isMerged: boolean;
+  /** They lie among those of a majority. */
+  isClear: boolean;
   /** When the record was taken, monotonic milliseconds; 0 for one from before the start. */
   readonly takenAt: number;
 }
@@ -75,6 +78,7 @@ const promisePrefix: ByteString = `${META_PREFIX}promise`;
 const slab = new Slab();
 const notesPerPage = 1000;
 const noRows: ReadonlyMap<RowKey, Row> = new Map();
+const noRecords: readonly RecordId[] = [];
 
 /** Negative, zero or positive as `a` is before, equal to or after `b`; every record is after none. */
 export function compareRecords(a: RecordId | undefined, b: RecordId | undefined): number {
@@ -111,7 +115,7 @@ export function readRecord(reader: ByteReader): RedoRecord {
     const rowKey = reader.text();
     rows.set(rowKey, slab.copy(reader.blob()));
   }
-  return { ballot, number, ancestors, rows };
+  return { ballot, number, ancestors: ancestors.length === 0 ? noRecords : ancestors, rows };
 }
 
 function noteName(prefix: ByteString, key: number): ByteString {
@@ -124,15 +128,19 @@ const groupSlotsMax = 16;
 /** So long after a write all owners have its rows, and need not keep the record, unless something is amiss; milliseconds. */
 const writeMsMax = 1000;
 
+/** A stale note is written anew when no record took its place for so long, milliseconds. */
+const staleMsMax = 500;
+
 export class RedoRecords {
   readonly #replica: Replica;
   readonly #now: () => number;
   readonly #states: NotedMap<SlotState>;
+  /** What holds for a slot that has no state. */
+  readonly #calm: CalmRecords = new CalmRecords();
   /** Nothing is taken from a ballot below that of the group. */
   readonly #promises: NotedMap<Ballot>;
-  readonly #groupSlots: number;
-  /** Slots whose records may keep rows. There may be a record for each slot, and nearly all of them are empty. */
-  readonly #full: Set<number> = new Set();
+  /** So many slots are promised together. */
+  readonly groupSlots: number;
 
   /** @param now monotonic milliseconds */
   constructor(replica: Replica, now: () => number) {
@@ -140,15 +148,14 @@ export class RedoRecords {
     this.#now = now;
     const { notes, horizons } = replica;
     const { slotFirst, slotEnd } = horizons.slotsOf(0);
-    this.#groupSlots = Math.min(groupSlotsMax, slotEnd - slotFirst);
+    this.groupSlots = Math.min(groupSlotsMax, slotEnd - slotFirst);
     this.#states = new NotedMap({
       notes,
       nameOf: (slot) => noteName(REDO_PREFIX, slot),
       encode: ({ record }) => encodeRecord(record),
       // Rows that were merged since may be lost with what came after it.
       returned: (state) => {
-        state.isApplied = state.record.rows.size === 0;
-        for (const rowKey of state.record.rows.keys()) this.#full.add(rowKeySlot(rowKey));
+        state.isApplied = state.isMerged = state.record.rows.size === 0;
       },
     });
     this.#promises = new NotedMap({
@@ -160,9 +167,15 @@ export class RedoRecords {
 
   /** Reads all notes back, page by page. */
   load(storage: Storage, done: NotesLoaded): void {
-    loadNotes(storage, promisePrefix, decodePromise, this.#promises, (arePromisesRead, promisesDamaged) => {
-      loadNotes(storage, REDO_PREFIX, decodeState, this.#states, (areRecordsRead, recordsDamaged) => {
-        for (const slot of this.#states.keys()) this.#full.add(slot);
+    const loadPromise = (group: number, ballot: Ballot): void => this.#promises.load(group, ballot);
+    const loadRecord = (slot: number, record: RedoRecord): void => {
+      // One that was taken since is newer.
+      if (this.#latest(slot) !== undefined) return;
+      this.#states.load(slot, stateOf(record, undefined, 0));
+      this.#calmDown(slot);
+    };
+    loadNotes(storage, promisePrefix, decodePromise, loadPromise, (arePromisesRead, promisesDamaged) => {
+      loadNotes(storage, REDO_PREFIX, decodeRecord, loadRecord, (areRecordsRead, recordsDamaged) => {
         done(arePromisesRead && areRecordsRead, [...promisesDamaged, ...recordsDamaged]);
       });
     });
@@ -170,13 +183,13 @@ export class RedoRecords {
 
   /** The number of the group that a slot is promised with. */
   groupOf(slot: number): number {
-    return Math.floor(slot / this.#groupSlots);
+    return Math.floor(slot / this.groupSlots);
   }
 
   /** The ballot that a slot is promised to; undefined if it never was. */
   promised(slot: number): Ballot | undefined {
     const promised = this.#promises.get(this.groupOf(slot));
-    const taken = this.record(slot)?.ballot;
+    const taken = this.#latest(slot)?.ballot;
     return taken === undefined || isBelow(taken, promised) ? promised : taken;
   }
 
@@ -188,21 +201,36 @@ export class RedoRecords {
   }
 
   record(slot: number): RedoRecord | undefined {
-    return this.#states.get(slot)?.record;
+    const state = this.#states.get(slot);
+    const calm = this.#calm.get(slot);
+    if (state !== undefined || calm === undefined) return state?.record;
+    return { ballot: calm.ballot, number: calm.number, ancestors: calm.ancestors, rows: noRows };
+  }
+
+  /** Which one `record` is, to be looked at at once. */
+  #latest(slot: number): RecordId | undefined {
+    return this.#states.get(slot)?.record ?? this.#calm.get(slot);
+  }
+
+  /** The latest record of a slot that is known to be decided. */
+  #decided(slot: number): RecordId | undefined {
+    const state = this.#states.get(slot);
+    if (state !== undefined) return state.decided;
+    const calm = this.#calm.get(slot);
+    return calm?.isDecided ? { ballot: calm.ballot, number: calm.number } : undefined;
   }
 
   /** What became of a record that was written for a slot, as far as this replica knows; see `fateOf`. */
   fateOf(slot: number, id: RecordId): Fate | undefined {
-    const state = this.#states.get(slot);
-    if (state?.decided === undefined) return undefined;
-    return fateOf(id, state.decided, state.record.ancestors);
+    const decided = this.#decided(slot);
+    return decided && fateOf(id, decided, this.record(slot)!.ancestors);
   }
 
   /** The records of the slots that are promised with this one, by slot. */
   recordsWith(slot: number): ReadonlyMap<number, RedoRecord> {
     const records: Map<number, RedoRecord> = new Map();
-    const first = this.groupOf(slot) * this.#groupSlots;
-    for (let one = first; one < first + this.#groupSlots; one++) {
+    const first = this.groupOf(slot) * this.groupSlots;
+    for (let one = first; one < first + this.groupSlots; one++) {
       const record = this.record(one);
       if (record !== undefined) records.set(one, record);
     }
@@ -211,9 +239,10 @@ export class RedoRecords {
 
   /** Forgets the slots that this node does not own any more. */
   keepOnly(isOwned: (slot: number) => boolean): void {
-    for (const slot of [...this.#states.keys()]) if (!isOwned(slot)) this.forget(slot);
+    for (let slot = 0; slot < SLOT_COUNT; slot++)
+      if (this.#latest(slot) !== undefined && !isOwned(slot)) this.forget(slot);
     for (const group of [...this.#promises.keys()])
-      if (!isOwned(group * this.#groupSlots)) this.#promises.delete(group);
+      if (!isOwned(group * this.groupSlots)) this.#promises.delete(group);
   }
 
   /** Whether a write of the key may be decided that is not among our rows yet: a strict read is not to miss it. */
@@ -225,7 +254,7 @@ export class RedoRecords {
 
   /** Whether a record of the slot keeps rows: they may not lie among those of a majority yet. */
   keepsRows(slot: number): boolean {
-    return (this.record(slot)?.rows.size ?? 0) > 0;
+    return (this.#states.get(slot)?.record.rows.size ?? 0) > 0;
   }
 
   /** Whether some record has kept rows for longer than writes take: another owner may lack them. */
@@ -233,12 +262,16 @@ export class RedoRecords {
     return this.unfinished(this.#now() - writeMsMax).length > 0;
   }
 
-  /** Time of the oldest row that is in a record of one of the slots, and perhaps in nobody's rows; Infinity for none. */
+  /**
+   * Time of the oldest row that is in a record of one of the slots, and perhaps in nobody's rows; Infinity for none. A stale note counts: after
+   * a restart it is such a record again.
+   */
   oldestOpenTime(slotFirst: number, slotEnd: number): number {
     let oldest = Number.POSITIVE_INFINITY;
-    for (let slot = slotFirst; slot < slotEnd && this.#full.size > 0; slot++) {
-      if (!this.#full.has(slot)) continue;
-      for (const row of this.record(slot)?.rows.values() ?? []) oldest = Math.min(oldest, rowTime(row));
+    for (let slot = slotFirst; slot < slotEnd; slot++) {
+      oldest = Math.min(oldest, this.#calm.staleTime(slot));
+      const state = this.#states.get(slot);
+      if (state !== undefined) oldest = Math.min(oldest, oldestTime(state.record));
     }
     return oldest;
   }
@@ -246,11 +279,10 @@ export class RedoRecords {
   /** A key of each slot whose record has waited since before `takenBefore` for somebody to finish it. */
   unfinished(takenBefore: number): readonly RowKey[] {
     const keys: RowKey[] = [];
-    for (const slot of this.#full) {
-      const state = this.#states.get(slot);
-      const { value: rowKey } = state?.record.rows.keys().next() ?? {};
-      if (state === undefined || rowKey === undefined) this.#full.delete(slot);
-      else if (state.takenAt < takenBefore) keys.push(rowKey);
+    for (const slot of this.#states.keys()) {
+      const { record, takenAt } = this.#states.get(slot)!;
+      const { value: rowKey } = record.rows.keys().next();
+      if (rowKey !== undefined && takenAt < takenBefore) keys.push(rowKey);
     }
     return keys;
   }
@@ -271,15 +303,14 @@ export class RedoRecords {
    */
   take(slot: number, record: RedoRecord, decided: RecordId | undefined, waiter: StoredWaiter): RecordVerdict {
     if (isBelow(record.ballot, this.promised(slot))) return 'outbid';
-    const order = compareRecords(record, this.record(slot));
+    const order = compareRecords(record, this.#latest(slot));
     if (order < 0) return 'late';
     if (order === 0) {
       this.#states.whenDurable(slot, waiter);
       return 'taken';
     }
     if (decided !== undefined) this.apply(slot, decided, undefined);
-    const known = this.#states.get(slot)?.decided;
-    const taken = { record, decided: known, isApplied: record.rows.size === 0, takenAt: this.#now() };
+    const taken = stateOf(record, this.#decided(slot), this.#now());
     this.#keep(slot, taken, waiter);
     return 'taken';
   }
@@ -289,15 +320,20 @@ export class RedoRecords {
    * @returns false if that is not the record that is here
    */
   apply(slot: number, id: RecordId, waiter: StoredWaiter | undefined): boolean {
+    if (compareRecords(this.#latest(slot), id) !== 0) return false;
     const state = this.#states.get(slot);
-    if (state === undefined || compareRecords(state.record, id) !== 0) return false;
+    if (state === undefined) {
+      this.#calm.get(slot)!.isDecided = true;
+      waiter?.stored(undefined);
+      return true;
+    }
     const { record } = state;
     state.decided = { ballot: record.ballot, number: record.number };
     state.isApplied = true;
     const stored = (error: CodedError | undefined): void => {
-      const now = this.#states.get(slot);
       // What could not be stored is not there after all.
-      if (error !== undefined && now?.record === record) now.isApplied = false;
+      state.isApplied = state.isMerged = error === undefined;
+      this.#calmDown(slot);
       waiter?.stored(error);
     };
     const merged = new AllStored(record.rows.size, { stored });
@@ -309,15 +345,44 @@ export class RedoRecords {
   clear(slot: number, id: RecordId): void {
     const state = this.#states.get(slot);
     if (state === undefined || compareRecords(state.record, id) !== 0) return;
-    if (state.record.rows.size === 0) return;
-    if (!state.isApplied) this.apply(slot, id, undefined);
-    const { ballot, number } = state.record;
-    const record = { ...state.record, rows: noRows };
-    this.#keep(
-      slot,
-      { ...state, record, decided: { ballot, number }, isApplied: true },
-      { stored: () => {} },
-    );
+    state.isClear = true;
+    if (state.isApplied) this.#calmDown(slot);
+    else this.apply(slot, id, undefined);
+  }
+
+  /** Lets go of the state of a slot, once its record is durable and has no rows that need be kept. */
+  #calmDown(slot: number): void {
+    const state = this.#states.get(slot);
+    if (state === undefined || !state.isClear || !state.isMerged) return;
+    const { record, decided } = state;
+    const isDecided = compareRecords(record, decided) === 0;
+    // That one before it is decided is not to be forgotten.
+    if (!isDecided && decided !== undefined) return;
+    if (!this.#states.release(slot)) return;
+    // One object for the slots of a group: it is looked at for each write, and is then likelier to be in the processor's cache.
+    const promised = this.#promises.get(this.groupOf(slot));
+    const isPromised = promised !== undefined && compareBallots(promised, record.ballot) === 0;
+    this.#calm.set(slot, isPromised ? promised : record.ballot, record.number, record.ancestors, isDecided);
+    if (record.rows.size > 0) this.#calm.stale(slot, oldestTime(record), this.#now());
+  }
+
+  /** Writes the stale notes of slots that stayed calm anew, without rows. To be called every now and then. */
+  renewNotes(): void {
+    const now = this.#now();
+    for (const slot of this.#calm.takeStale(now - staleMsMax)) {
+      const time = this.#calm.staleTime(slot);
+      const stored = (error: CodedError | undefined): void => {
+        if (error === undefined) this.#calm.noted(slot);
+        else if (this.#calm.get(slot) !== undefined) this.#calm.stale(slot, time, now);
+      };
+      // The note of a later record is on its way, and may not arrive.
+      if (this.#states.get(slot) !== undefined) this.#calm.stale(slot, time, now);
+      else {
+        const note = encodeRecord(this.record(slot)!);
+        const refusal = this.#replica.notes.lay(noteName(REDO_PREFIX, slot), note, { stored });
+        if (refusal !== undefined) stored(refusal);
+      }
+    }
   }
 
   /** Takes over what another replica promised and took, as far as it is later: after a loss, and for a slot that moved here. */
@@ -327,20 +392,21 @@ export class RedoRecords {
     const own = this.#promises.get(group);
     if (own !== undefined && !isBelow(own, promised)) this.#promises.whenDurable(group, both);
     else this.#promises.set(group, promised, (error) => both.stored(error));
-    if (record === undefined || compareRecords(record, this.record(slot)) <= 0)
+    if (record === undefined || compareRecords(record, this.#latest(slot)) <= 0)
       this.#states.whenDurable(slot, both);
-    else
-      this.#keep(slot, { record, decided: undefined, isApplied: record.rows.size === 0, takenAt: 0 }, both);
+    else this.#keep(slot, stateOf(record, undefined, 0), both);
   }
 
   /** This node is no owner of the slot any more. */
   forget(slot: number): void {
     this.#states.delete(slot);
+    this.#calm.delete(slot);
   }
 
   #keep(slot: number, state: SlotState, waiter: StoredWaiter): void {
-    if (state.record.rows.size > 0) this.#full.add(slot);
     this.#states.set(slot, state, (error, later) => {
+      if (error === undefined) this.#calm.noted(slot);
+      this.#calmDown(slot);
       // What was laid since may hold the record all the same.
       const isBuiltUpon = error !== undefined && later?.record === state.record;
       waiter.stored(isBuiltUpon ? new CodedError(error.code, 'unknown', error.message) : error);
@@ -348,9 +414,21 @@ export class RedoRecords {
   }
 }
 
+function stateOf(record: RedoRecord, decided: RecordId | undefined, takenAt: number): SlotState {
+  const isEmpty = record.rows.size === 0;
+  return { record, decided, isApplied: isEmpty, isMerged: isEmpty, isClear: isEmpty, takenAt };
+}
+
+/** Of its rows; Infinity for none. */
+function oldestTime({ rows }: RedoRecord): number {
+  let oldest = Number.POSITIVE_INFINITY;
+  for (const row of rows.values()) oldest = Math.min(oldest, rowTime(row));
+  return oldest;
+}
+
 /** The rows in a note, for oracles; none if it is damaged. */
 export function rowsOfNote(note: Uint8Array): ReadonlyMap<RowKey, Row> {
-  return decodeState(note)?.record.rows ?? noRows;
+  return decodeRecord(note)?.rows ?? noRows;
 }
 
 function encodeRecord(record: RedoRecord): Uint8Array {
@@ -362,11 +440,9 @@ function encodeRecord(record: RedoRecord): Uint8Array {
   return sealedInPlace(writer);
 }
 
-function decodeState(note: Uint8Array): SlotState | undefined {
+function decodeRecord(note: Uint8Array): RedoRecord | undefined {
   const body = unsealedBody(note);
-  if (body === undefined) return undefined;
-  const record = readRecord(new ByteReader(body));
-  return { record, decided: undefined, isApplied: record.rows.size === 0, takenAt: 0 };
+  return body === undefined ? undefined : readRecord(new ByteReader(body));
 }
 
 function encodePromise(ballot: Ballot): Uint8Array {
@@ -388,7 +464,7 @@ function loadNotes<V>(
   storage: Storage,
   prefix: ByteString,
   decode: (note: Uint8Array) => V | undefined,
-  values: NotedMap<V>,
+  load: (key: number, value: V) => void,
   done: NotesLoaded,
 ): void {
   let areRead = true;
@@ -400,7 +476,7 @@ function loadNotes<V>(
         const at = prefix.length;
         const noted = decode(value);
         if (noted === undefined) damaged.push(key);
-        else values.load((key.charCodeAt(at) << 8) | key.charCodeAt(at + 1), noted);
+        else load((key.charCodeAt(at) << 8) | key.charCodeAt(at + 1), noted);
       }
       if (error === undefined && entries.length === notesPerPage) page(`${entries.at(-1)!.key}\0`);
       else done(areRead, damaged);

@@ -21,7 +21,7 @@ export const PREPARE = 100;
 export const PROMISE = 101;
 /** u16 slot, ballot, u8 what became of the record that a PREPARE asked about: 0 if that is not known, 1 decided, 2 void. */
 export const OUTBID = 102;
-/** u16 slot, u32 count and keys of the rows that the leader knows to be dead by a flush, the id of the record that was decided last if any, record. */
+/** u16 slot, u32 count and keys of the rows that the leader knows to be dead by a flush, u32 number of the record of this ballot that was decided last or 0, record. */
 export const RECORD = 103;
 /** u16 slot, ballot. */
 export const CONFIRM = 104;

@@ -185,6 +185,7 @@ export class BallotFlight extends Flight {
       found: this.#found,
       isAbove: this.#isAbove,
       isContested: false,
+      leads: [],
     });
     this.#finish(undefined);
   }

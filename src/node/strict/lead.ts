@@ -81,6 +81,8 @@ export interface WonBallot {
   readonly isAbove: boolean;
   /** An owner promised a slot to a higher ballot, and takes no records of this one: the next round asks for another. */
   isContested: boolean;
+  /** Those of its slots that had a round, by their place in the group. */
+  readonly leads: (Lead | undefined)[];
 }
 
 /** @param fate in place of a lead: what became of the record that was asked about */
@@ -95,8 +97,6 @@ export class Lead {
   number = 0;
   /** Rows that the next record has to carry. */
   pending: ReadonlyMap<RowKey, Row>;
-  /** The number of the record that each of them was written in, if one of this lead. */
-  readonly #writtenIn: Map<RowKey, number> = new Map();
   /** See `RedoRecord.ancestors`. */
   readonly #ancestors: readonly RecordId[];
   /** What was pending before the latest record. */
@@ -107,10 +107,8 @@ export class Lead {
    */
   isOpen = true;
   readonly #known: KnownRows;
-  /** The latest record that was decided. */
-  decided: RecordId | undefined = undefined;
-  /** When it was, monotonic milliseconds. */
-  decidedAt = 0;
+  /** The number of the latest record that was decided; 0 for none. */
+  decided = 0;
 
   constructor(won: WonBallot, slot: number, known: KnownRows) {
     this.#known = known;
@@ -131,7 +129,6 @@ export class Lead {
     this.pending = rows;
     this.isOpen = true;
     this.number++;
-    for (const rowKey of written.keys()) this.#writtenIn.set(rowKey, this.number);
     const ancestors = now - this.won.wonAt < ancestorsMs ? this.#ancestors : noRecords;
     return { ballot: this.ballot, number: this.number, ancestors, rows };
   }
@@ -143,7 +140,8 @@ export class Lead {
 
   /** What became of a record that this node wrote for the slot under an earlier ballot; see `fateOf`. */
   fateOf(id: RecordId): Fate | undefined {
-    return this.decided === undefined ? undefined : fateOf(id, this.decided, this.#ancestors);
+    const { ballot, decided: number } = this;
+    return number === 0 ? undefined : fateOf(id, { ballot, number }, this.#ancestors);
   }
 
   /** The newest of a key, to be compared; undefined if this lead did not learn it, or it is forgotten. */
@@ -156,20 +154,19 @@ export class Lead {
     this.#known.learn(rowKey, this, held);
   }
 
-  wasDecided({ ballot, number, rows }: RedoRecord, now: number): void {
+  wasDecided({ number, rows }: RedoRecord): void {
     for (const [rowKey, row] of rows) this.#known.learn(rowKey, this, { row, stamp: rowStamp(row) });
-    this.decided = { ballot, number };
-    this.decidedAt = now;
-    if (number === this.number) this.isOpen = false;
+    this.decided = number;
+    if (number !== this.number) return;
+    this.isOpen = false;
+    this.#carried = noRows;
   }
 
   /** The rows of a record lie among those of a majority. A later one may be under way; what that wrote stays pending. */
-  wasApplied({ number }: RecordId): void {
-    const left: Map<RowKey, Row> = new Map();
-    for (const [rowKey, row] of this.pending) {
-      if ((this.#writtenIn.get(rowKey) ?? 0) > number) left.set(rowKey, row);
-      else this.#writtenIn.delete(rowKey);
-    }
+  wasApplied({ rows }: RedoRecord): void {
+    const { pending } = this;
+    const left =
+      pending === rows ? noRows : new Map([...pending].filter(([key, row]) => rows.get(key) !== row));
     this.pending = left.size === 0 ? noRows : left;
   }
 }

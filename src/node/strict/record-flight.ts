@@ -1,7 +1,7 @@
 /**
  * A redo record on its way to the owners of a slot. It is decided when a majority of each list of owners, and at least W of
  * it, has taken it; then they are told, and merge its rows into theirs. When a majority has done that, nothing of it is
- * pending any more.
+ * pending any more, and they are told that too.
  */
 
 import type { CodedError, ErrorCode } from '../../base/errors.ts';
@@ -13,7 +13,7 @@ import { writeRecord, writeRecordId } from '../../replica/redo-records.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { type Row, rowLogical, rowTime, type Stamp } from '../../rows/row.ts';
 import { writeFamilyHead } from '../../wire/messages.ts';
-import { DECIDED, RECORD, writeMaybe } from '../../wire/record-messages.ts';
+import { DECIDED, RECORD } from '../../wire/record-messages.ts';
 import type { WriteProgress } from '../api/api.ts';
 import type { Link } from '../peers/links.ts';
 import { isTooFarAhead, type NodeContext, refusalCode } from '../shared/context.ts';
@@ -53,6 +53,7 @@ export class RecordFlight extends Flight implements WriteProgress {
   /** Somebody may have taken it, or will. */
   #isUncertain = false;
   #refusal: ErrorCode | undefined = undefined;
+  #isClear = false;
   #isOver = false;
 
   constructor(
@@ -69,7 +70,7 @@ export class RecordFlight extends Flight implements WriteProgress {
     this.#records = records;
     this.#lead = lead;
     this.#record = record;
-    this.#decidedBefore = lead.decided;
+    this.#decidedBefore = lead.decided === 0 ? undefined : { ballot: lead.ballot, number: lead.decided };
     const { replica } = context;
     const isAnyFlushed = replica.flushes.changes > 0;
     const isDead = ([rowKey, row]: [RowKey, Row]): boolean => replica.isFlushed(rowKey, row);
@@ -140,7 +141,7 @@ export class RecordFlight extends Flight implements WriteProgress {
       writer.u16(this.#lead.slot);
       writer.u32(this.#dead.length);
       for (const rowKey of this.#dead) writer.text(rowKey);
-      writeMaybe(writer, this.#decidedBefore, writeRecordId);
+      writer.u32(this.#decidedBefore?.number ?? 0);
       writeRecord(writer, this.#record);
     } else {
       writeFamilyHead(writer, DECIDED, this.id);
@@ -165,15 +166,35 @@ export class RecordFlight extends Flight implements WriteProgress {
     }
     this.#taken.add(peer);
     this.#applied.add(peer);
-    if (this.#applied.isQuorum(this.#w, true)) this.#lead.wasApplied(this.#record);
+    if (!this.#isClear && this.#applied.isQuorum(this.#w, true)) this.#clear();
     this.#check();
+  }
+
+  /** Nobody has to keep its rows any more. They are told at once: rows that are kept for a while cost more than the message. */
+  #clear(): void {
+    const { links, self } = this.#context;
+    const { slot, number } = this.#lead;
+    this.#isClear = true;
+    this.#lead.wasApplied(this.#record);
+    // The next one has taken its place, or it has no rows.
+    if (number !== this.#record.number || this.#record.rows.size === 0) return;
+    for (const peer of this.#plan.targets) {
+      const link = peer === self ? undefined : links.get(peer);
+      const writer = link?.live ? links.writerLate(link) : undefined;
+      if (writer === undefined) continue;
+      writeFamilyHead(writer, DECIDED, 0);
+      writer.u16(slot);
+      writer.u8(1);
+      writeRecordId(writer, this.#record);
+    }
+    this.#records.clear(slot, this.#record);
   }
 
   /** Its rows may be merged now: first here, and those who took it are told. */
   #decide(): void {
     const { flights, self } = this.#context;
     const { slot } = this.#lead;
-    this.#lead.wasDecided(this.#record, this.#context.now());
+    this.#lead.wasDecided(this.#record);
     flights.renumber(this);
     this.#waiting = new OwnerBits(this.#plan);
     this.#applied = new OwnerBits(this.#plan);

@@ -14,7 +14,7 @@ import { type Ballot, isBelow, readBallot, writeBallot } from '../../paxos/ballo
 import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Fate, RecordId, RedoRecord, RedoRecords } from '../../replica/redo-records.ts';
-import { readRecord, readRecordId, writeRecord, writeRecordId } from '../../replica/redo-records.ts';
+import { readRecord, readRecordId, writeRecord } from '../../replica/redo-records.ts';
 import { databaseOf } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { isRowKey, type RowKey, rowKeySlot } from '../../rows/key.ts';
@@ -59,8 +59,6 @@ import { type RecordDone, RecordFlight } from './record-flight.ts';
 const protocolLeast = 6;
 /** While a slot is led, others are not promised it: not for so long after its leader was heard, milliseconds. */
 const leadQuietMs = 50;
-/** A slot that nobody writes is told so late that its last record need not be kept, milliseconds. */
-const clearAfterMs = 200;
 const tickEveryMs = 50;
 /** A record that nobody finished is seen to after so long, milliseconds. */
 const unfinishedMs = 2000;
@@ -76,17 +74,13 @@ export class StrictSlots implements FamilyHandler {
   readonly #context: NodeContext;
   readonly #records: RedoRecords;
   readonly #random: Random;
-  /** Slots that this node leads, by the ballots that it won. */
-  readonly #leads: Map<number, Lead> = new Map();
   /** The ballots that this node won, by group of slots: see `RedoRecords.groupOf`. */
   readonly #won: Map<number, WonBallot> = new Map();
   readonly #known: KnownRows = new KnownRows();
   /** Ballots that are asked for, by group. */
   readonly #ballots: Map<number, BallotFlight> = new Map();
-  /** Those that wrote, and whose owners were not told since that they need not keep the last record. */
-  readonly #written: Set<Lead> = new Set();
   /** When the leader of a slot was heard last, by group, monotonic. */
-  readonly #heardAt: Map<number, number> = new Map();
+  readonly #heardAt: Float64Array;
   /** The highest round that was heard of, by group: where others promised it above the ballots of this node. */
   readonly #rounds: Map<number, number> = new Map();
   /** How many leads in a row ended without a decision, by group: an owner may need a while to learn that it is one. */
@@ -101,6 +95,7 @@ export class StrictSlots implements FamilyHandler {
     this.#context = context;
     this.#records = records;
     this.#random = random;
+    this.#heardAt = new Float64Array(SLOT_COUNT / records.groupSlots).fill(Number.NEGATIVE_INFINITY);
   }
 
   /**
@@ -135,12 +130,9 @@ export class StrictSlots implements FamilyHandler {
     const group = this.#records.groupOf(slot);
     const won = this.#won.get(group);
     if (won !== undefined && !won.isContested && this.#isHeld(won, slot)) {
-      let lead = this.#leads.get(slot);
-      if (lead?.won !== won) {
-        lead = new Lead(won, slot, this.#known);
-        this.#leads.set(slot, lead);
-      }
-      done(undefined, lead);
+      const place = slot % this.#records.groupSlots;
+      won.leads[place] ??= new Lead(won, slot, this.#known);
+      done(undefined, won.leads[place]);
       return;
     }
     this.#won.delete(group);
@@ -193,7 +185,6 @@ export class StrictSlots implements FamilyHandler {
       done(outcome, code, progress);
     };
     this.#heard(lead.slot);
-    this.#written.add(lead);
     new RecordFlight(this.#context, this.#records, lead, record, w, deadline, ended).start();
   }
 
@@ -212,7 +203,7 @@ export class StrictSlots implements FamilyHandler {
 
   /** The leader of a slot is there. */
   #heard(slot: number): void {
-    this.#heardAt.set(this.#records.groupOf(slot), this.#context.now());
+    this.#heardAt[this.#records.groupOf(slot)] = this.#context.now();
   }
 
   /**
@@ -335,9 +326,9 @@ export class StrictSlots implements FamilyHandler {
   /** Who leads the slot and is there, if it is not `node`: two rivals would end each other's writes. */
   #otherLeader(slot: number, node: NodeId): NodeId | undefined {
     const { links, now } = this.#context;
-    const heardAt = this.#heardAt.get(this.#records.groupOf(slot));
+    const heardAt = this.#heardAt[this.#records.groupOf(slot)]!;
     const leader = this.#records.highestPromised(slot)?.node;
-    if (leader === undefined || leader === node || heardAt === undefined) return undefined;
+    if (leader === undefined || leader === node) return undefined;
     return now() - heardAt < leadQuietMs && links.isLive(leader) ? leader : undefined;
   }
 
@@ -347,8 +338,9 @@ export class StrictSlots implements FamilyHandler {
     const { replica } = context;
     const known = new Set<RowKey>();
     for (let left = reader.u32(); left > 0; left--) known.add(reader.text());
-    const decided = readMaybe(reader, readRecordId);
+    const number = reader.u32();
     const record = readRecord(reader);
+    const decided = number === 0 ? undefined : { ballot: record.ballot, number };
     let refusal: ErrorCode | undefined = mayVote(this.#context, slot) ? undefined : 'unavailable';
     // A write after a flush must not be dead by it, though its leader has a slow clock and did not hear of it.
     let flushed: RowKey | undefined;
@@ -413,27 +405,19 @@ export class StrictSlots implements FamilyHandler {
     const { plans } = this.#context;
     this.#records.keepOnly((slot) => plans.of(slot).selfIsTarget);
     this.#won.clear();
-    this.#leads.clear();
     this.#rounds.clear();
-    this.#heardAt.clear();
+    this.#heardAt.fill(Number.NEGATIVE_INFINITY);
   }
 
   /** Whoever was cut off may have lost its leads to others: the next round of each slot asks anew, before it writes. */
   livenessChanged(): void {
     this.#won.clear();
-    this.#leads.clear();
   }
 
   tick(now: number): void {
     if (now < this.#tickAt) return;
     this.#tickAt = now + tickEveryMs;
-    for (const lead of this.#written) {
-      if (now - lead.decidedAt < clearAfterMs) continue;
-      // Another record may be under way, or some owners may not have told yet that they hold the rows.
-      if (lead.pending.size > 0 && this.#won.get(this.#records.groupOf(lead.slot)) === lead.won) continue;
-      this.#written.delete(lead);
-      if (lead.pending.size === 0 && lead.decided !== undefined) this.#clear(lead, lead.decided);
-    }
+    this.#records.renewNotes();
     if (now >= this.#finishAt) this.#finishSome(now);
   }
 
@@ -459,21 +443,6 @@ export class StrictSlots implements FamilyHandler {
       this.finish(rowKey, finished);
     }
     this.#finishAt = now + finishEveryMs;
-  }
-
-  /** Nobody has to keep the rows of the last record any more. */
-  #clear(lead: Lead, decided: RecordId): void {
-    const { links, plans, self } = this.#context;
-    for (const peer of plans.of(lead.slot).targets) {
-      const link = peer === self ? undefined : links.get(peer);
-      const writer = link?.live ? links.writerLate(link) : undefined;
-      if (writer === undefined) continue;
-      writeFamilyHead(writer, DECIDED, 0);
-      writer.u16(lead.slot);
-      writer.u8(1);
-      writeRecordId(writer, decided);
-    }
-    this.#records.clear(lead.slot, decided);
   }
 }
 

@@ -5,11 +5,11 @@ import { describe, test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import type { Ballot } from '../../../src/paxos/ballot.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
-import { RedoRecords } from '../../../src/replica/redo-records.ts';
+import { type RedoRecord, RedoRecords } from '../../../src/replica/redo-records.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import type { StoredWaiter } from '../../../src/replica/write-batch.ts';
 import { rowKeyOf, rowKeySlot } from '../../../src/rows/key.ts';
-import { encodeRow, KIND_STRING } from '../../../src/rows/row.ts';
+import { encodeRow, KIND_STRING, rowTime } from '../../../src/rows/row.ts';
 import { ManualStorage } from '../../support/manual-storage.ts';
 
 const rowKey = rowKeyOf('plum');
@@ -20,7 +20,13 @@ const row = encodeRow(
   { time: 1_700_000_000_000, logical: 0, actor: 7, counter: 1 },
 );
 const ballotOf = (round: number): Ballot => ({ round, node: 'n1', draw: 5 });
-const full = new CodedError('storage-failed', 'fail', 'refused');
+const recordOf = (number: number): RedoRecord => ({
+  ballot: ballotOf(1),
+  number,
+  ancestors: [],
+  rows: new Map([[rowKey, row]]),
+});
+const full = new CodedError('storage-full', 'fail', 'refused');
 
 interface House {
   readonly storage: ManualStorage;
@@ -28,6 +34,8 @@ interface House {
   /** Codes, in order; `ok` for what became durable. */
   readonly answers: string[];
   readonly waiter: StoredWaiter;
+  /** Lets so many milliseconds pass. */
+  readonly pass: (ms: number) => void;
   /** Has all that was laid down stored, or refused. */
   readonly settle: (error?: CodedError) => void;
 }
@@ -47,7 +55,13 @@ function house(storage: ManualStorage = new ManualStorage(false)): House {
     while (storage.pending.length > 0) storage.complete(error);
   };
   const waiter: StoredWaiter = { stored: (error) => void answers.push(error?.code ?? 'ok') };
-  return { storage, records: new RedoRecords(replica, () => 0), answers, waiter, settle };
+  let now = 0;
+  const records = new RedoRecords(replica, () => now);
+  const pass = (ms: number): void => {
+    now += ms;
+    records.renewNotes();
+  };
+  return { storage, records, answers, waiter, pass, settle };
 }
 
 /** A restart on what is on disk. */
@@ -61,18 +75,14 @@ describe('redo records', () => {
   test('what several writes in a row did not store is not believed', () => {
     const one = house();
     one.records.promise(slot, ballotOf(1), one.waiter);
-    const record = { ballot: ballotOf(1), number: 1, ancestors: [], rows: new Map([[rowKey, row]]) };
-    assert.equal(one.records.take(slot, record, undefined, one.waiter), 'taken');
+    assert.equal(one.records.take(slot, recordOf(1), undefined, one.waiter), 'taken');
     one.settle();
-    assert.ok(one.records.apply(slot, record, undefined));
-    one.settle();
-    one.records.clear(slot, record);
-    assert.equal(one.records.keepsRows(slot), false);
+    for (const number of [2, 3]) one.records.take(slot, recordOf(number), undefined, one.waiter);
     one.records.promise(slot, ballotOf(2), one.waiter);
     one.settle(full);
-    assert.deepEqual(one.answers, ['ok', 'ok', 'storage-failed']);
+    assert.deepEqual(one.answers, ['ok', 'ok', 'storage-full', 'storage-full', 'storage-full']);
     for (const records of [one.records, restarted(one)]) {
-      assert.equal(records.keepsRows(slot), true);
+      assert.equal(records.record(slot)?.number, 1);
       assert.deepEqual(records.promised(slot), ballotOf(1));
     }
   });
@@ -102,5 +112,88 @@ describe('redo records', () => {
     one.settle();
     assert.equal(one.records.promise(slot, ballotOf(2), one.waiter), false);
     assert.deepEqual(restarted(one).promised(slot), ballotOf(3));
+  });
+});
+
+describe('a record whose rows lie among those of a majority', () => {
+  function cleared(): House {
+    const one = house();
+    one.records.take(slot, recordOf(1), undefined, one.waiter);
+    one.settle();
+    one.records.clear(slot, recordOf(1));
+    one.settle();
+    assert.equal(one.records.keepsRows(slot), false);
+    return one;
+  }
+  const oldestOf = ({ records }: House): number => records.oldestOpenTime(slot, slot + 1);
+
+  test('keeps them until they are durable here too', () => {
+    const one = house();
+    one.records.take(slot, recordOf(1), undefined, one.waiter);
+    one.settle();
+    one.records.clear(slot, recordOf(1));
+    one.settle(full);
+    assert.deepEqual([one.records.keepsRows(slot), one.records.isOpen(rowKey)], [true, true]);
+  });
+
+  test('is not believed if it was not stored itself', () => {
+    const one = house();
+    one.storage.entries.set(rowKey, row);
+    one.records.take(slot, recordOf(1), undefined, one.waiter);
+    one.records.clear(slot, recordOf(1));
+    one.settle(full);
+    assert.equal(one.records.record(slot), undefined);
+  });
+
+  test('still outbids, and tells what was decided', () => {
+    const { records, waiter } = cleared();
+    const lower = { ...recordOf(2), ballot: { ...ballotOf(1), draw: 4 } };
+    assert.equal(records.take(slot, lower, undefined, waiter), 'outbid');
+    assert.equal(records.fateOf(slot, recordOf(1)), 'decided');
+    records.take(slot, { ...recordOf(2), rows: new Map() }, undefined, waiter);
+    assert.deepEqual(
+      [1, 2].map((number) => records.fateOf(slot, recordOf(number))),
+      ['decided', undefined],
+    );
+  });
+
+  test('holds back the tombstone fence until its note is without them, which is tried again and again', () => {
+    const one = cleared();
+    for (const [ms, error] of [
+      [100, undefined],
+      [1000, full],
+    ] as const) {
+      one.pass(ms);
+      one.settle(error);
+      assert.deepEqual([oldestOf(one), restarted(one).keepsRows(slot)], [rowTime(row), true]);
+    }
+    one.pass(1000);
+    one.settle();
+    const after = restarted(one);
+    assert.deepEqual(
+      [oldestOf(one), after.keepsRows(slot), after.record(slot)?.number],
+      [Infinity, false, 1],
+    );
+  });
+
+  for (const error of [undefined, full]) {
+    test(`is ${error ? 'noted without them if the next one is lost' : 'not noted over the next one'}`, () => {
+      const one = cleared();
+      one.records.take(slot, recordOf(2), undefined, one.waiter);
+      one.pass(1000);
+      one.settle(error);
+      one.pass(1000);
+      one.settle();
+      const after = restarted(one);
+      assert.deepEqual([after.record(slot)?.number, after.keepsRows(slot)], error ? [1, false] : [2, true]);
+    });
+  }
+
+  test('is gone with its slot', () => {
+    const one = cleared();
+    one.records.keepOnly(() => false);
+    one.pass(1000);
+    one.settle();
+    assert.deepEqual([oldestOf(one), restarted(one).record(slot)], [Infinity, undefined]);
   });
 });
