@@ -365,6 +365,8 @@ describe('reads while a partition moves', () => {
   test('one that is under way begins anew with the owners of the new epoch', () => {
     const cluster = new TwoLists(2);
     cluster.mustWrite('n1', key, 'old');
+    // The last word about the write goes with a tick.
+    cluster.advance(5);
     holdFrom(cluster, 'n2', 'n1');
     holdFrom(cluster, 'n3', 'n1');
     const read = cluster.read('n1', key);
@@ -384,6 +386,8 @@ describe('reads while a partition moves', () => {
   test('an owner of long ago answers no strict read', () => {
     const cluster = new TwoLists(3);
     cluster.mustWrite('n2', key, 'old');
+    // The last word about the write goes with a tick.
+    cluster.advance(5);
     cluster.learn(4, 'n1');
     const answers: string[] = [];
     const frame = cluster.forge('n2', 'n1', (writer) =>
