@@ -113,6 +113,11 @@ export const HUNTS: readonly Hunt[] = [
     seedsMax: 60,
   },
   {
+    bug: 'record-guards-ignored',
+    bias: { ...UPDATES, faultKinds: [...CUTS, 'crash'], faults: [4, 10] },
+    seedsMax: 150,
+  },
+  {
     bug: 'record-not-carried',
     bias: { ...UPDATES, faultKinds: [...CUTS, 'crash'], faults: [4, 10] },
     seedsMax: 100,

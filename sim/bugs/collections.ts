@@ -54,9 +54,9 @@ export const COLLECTION_BUGS: readonly PlantedBug[] = [
     patches: [
       {
         file: 'src/node/requests/led-path.ts',
-        sound: 'this.#propose(lead, rows, (error, progress) => {',
+        sound: 'this.#propose(lead, rows, guards, (error, progress) => {',
         broken: `all(undefined);
-    this.#propose(lead, rows, (error, progress) => {
+    this.#propose(lead, rows, guards, (error, progress) => {
       return;`,
       },
     ],

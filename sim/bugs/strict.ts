@@ -70,8 +70,8 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
     patches: [
       {
         file: 'src/node/strict/record-flight.ts',
-        sound: 'else this.#check();',
-        broken: '',
+        sound: 'this.#decide();\n      else this.#check();',
+        broken: 'this.#decide();',
       },
     ],
   },
@@ -137,6 +137,50 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
       {
         file: 'src/node/requests/led-path.ts',
         sound: 'if (!this.#isNewest(state.rowKey, own)) this.#unchecked.push(state);',
+        broken: '',
+      },
+    ],
+  },
+  {
+    name: 'record-guards-ignored',
+    bug: 'an owner takes a record though it holds other rows than its round ran on',
+    patches: [
+      {
+        file: 'src/node/strict/strict-slots.ts',
+        sound: 'guards.find((guard) => !isMet(replica, guard));',
+        broken: 'undefined;',
+      },
+    ],
+  },
+  {
+    name: 'guarded-record-taken-first',
+    bug: 'a leader takes its record before any owner has met its guards',
+    patches: [
+      {
+        file: 'src/node/strict/record-flight.ts',
+        sound: 'if (this.#plan.selfIsTarget && this.#guards.length === 0) this.#takeHere();',
+        broken: 'if (this.#plan.selfIsTarget) this.#takeHere();',
+      },
+    ],
+  },
+  {
+    name: 'taken-counted-as-merged',
+    bug: 'a leader with a slow disk counts itself among those who merged a record when it has only taken it',
+    patches: [
+      {
+        file: 'src/node/strict/record-flight.ts',
+        sound: 'if (this.#applied !== undefined) return;',
+        broken: '',
+      },
+    ],
+  },
+  {
+    name: 'look-outlives-record',
+    bug: 'what a leader read is told though the record of its round was not decided',
+    patches: [
+      {
+        file: 'src/node/requests/led-path.ts',
+        sound: 'if (error !== undefined) this.#failShown(error);',
         broken: '',
       },
     ],

@@ -3,7 +3,8 @@
  *
  * PREPARE is answered by PROMISE, CONFIRM by CONFIRMED, RECORD and DECIDED by STORED or REFUSED; each of the four may be
  * answered by OUTBID, with the ballot that the slot is promised to, and RECORD by READ_FLUSHED_UP_TO, with the stamp of a flush that the
- * leader did not know of. Where an owner knows what became of the record that a PREPARE asks about, it says so in an OUTBID, and promises
+ * leader did not know of, or by READ_STAMP, with the stamp of a guard that is not met.
+ * Where an owner knows what became of the record that a PREPARE asks about, it says so in an OUTBID, and promises
  * nothing. FETCH is answered by a FETCHED for each slot and one
  * FETCHED_ALL.
  */
@@ -21,7 +22,10 @@ export const PREPARE = 100;
 export const PROMISE = 101;
 /** u16 slot, ballot, u8 what became of the record that a PREPARE asked about: 0 if that is not known, 1 decided, 2 void. */
 export const OUTBID = 102;
-/** u16 slot, u32 count and keys of the rows that the leader knows to be dead by a flush, u32 number of the record of this ballot that was decided last or 0, record. */
+/**
+ * u16 slot, u8 count and guards (key, stamp), u32 count and keys of the rows that the leader knows to be dead by a flush, u32 number of the
+ * record of this ballot that was decided last or 0, record.
+ */
 export const RECORD = 103;
 /** u16 slot, ballot. */
 export const CONFIRM = 104;

@@ -33,6 +33,9 @@ describe('one strict slot', () => {
     ['relearned-from-one', {}, 10_000],
     ['memory-kept', {}, 10_000],
     ['memory-unconfirmed', {}, 10_000],
+    ['guards-ignored', {}, 10_000],
+    ['guarded-taken-first', {}, 10_000],
+    ['earlier-run-counted', {}, 10_000],
     ['joint-write-one-list', { isChanging: true }, 20_000],
   ] as const) {
     it(`is not with the mistake ${mutant}`, () =>

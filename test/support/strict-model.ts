@@ -43,6 +43,8 @@ interface Message {
   readonly row?: Row;
   readonly rows?: readonly [Row, Row];
   readonly record?: Redo | undefined;
+  /** Stamps of the rows that the round ran on: an owner that holds others takes nothing. */
+  readonly guards?: readonly number[] | undefined;
   readonly decided?: readonly [number, number] | undefined;
 }
 
@@ -82,6 +84,8 @@ interface Lane {
   /** The number of the record that each pending row was written in. */
   writtenIn: Record<number, number>;
   isOpen: boolean;
+  /** Of its record, until an owner met them. */
+  guards: readonly number[] | undefined;
   top: number;
   out: string;
   record: Redo | undefined;
@@ -327,7 +331,7 @@ class World {
     assert(lane !== undefined, 'a coordinator has a lane');
     if (!lane.isSlow) this.#look(x, lane);
     else if (lane.r === 0 || lane.r !== promised || lane.page !== page) this.#ask(x, lane, promised);
-    else if (lane.known.size < 2) this.#read(x, lane);
+    else if (lane.known.size < 2) this.#readOrGuard(x, lane);
     else {
       lane.base = [...this.nodes[x]!.rows];
       this.#run(x, lane, false);
@@ -393,7 +397,23 @@ class World {
     const { best } = lane;
     if (best !== undefined && !best.cleared && !this.#has('carry-forgotten')) lane.pending = { ...best.rows };
     if (this.#has('term-unfounded') && Object.keys(lane.pending).length === 0) lane.isOpen = false;
-    this.#read(x, lane);
+    this.#readOrGuard(x, lane);
+  }
+
+  /** Of three owners the leader and any other are a majority: a write may ask by the guards of its record. Half of the tries do. */
+  #readOrGuard(x: number, lane: Lane): void {
+    const isWrite = !['get', 'both', 'cas'].includes(lane.request.kind);
+    if (this.#count !== 3 || !isWrite || ++this.#questions % 2 === 0) {
+      this.#read(x, lane);
+      return;
+    }
+    lane.base = [...this.nodes[x]!.rows];
+    this.#run(
+      x,
+      lane,
+      false,
+      lane.base.map(({ s }) => s),
+    );
   }
 
   /** The rows of a majority, which also proves that nobody else leads by now: `confirm` asks for no more. */
@@ -414,7 +434,7 @@ class World {
     }
   }
 
-  #run(x: number, lane: Lane, isSure: boolean): void {
+  #run(x: number, lane: Lane, isSure: boolean, guards?: readonly number[]): void {
     const node = this.nodes[x]!;
     const rowOf = (key: number): Row => newest(lane.pending[key], lane.base[key]!);
     const { out, writes } = execute(lane.request, (key) => rowOf(key).v);
@@ -434,8 +454,10 @@ class World {
     }
     const record = { r: lane.r, n: ++lane.n, rows, page: lane.page, cleared: false };
     Object.assign(lane, { phase: 'write', out, heard: 0, refused: 0, record, pending: rows, isOpen: true });
-    if (this.#take(node, record, lane.decided) === 'stored') lane.heard = 1 << x;
-    this.#sendAll(x, { t: 'write', record, decided: lane.decided });
+    lane.guards = guards;
+    const mayTake = guards === undefined || this.#has('guarded-taken-first');
+    if (mayTake && this.#take(node, record, lane.decided) === 'stored') lane.heard = 1 << x;
+    this.#sendAll(x, { t: 'write', record, decided: lane.decided, guards });
     if (this.#isEnough(lane.heard, 'write', lane.page)) this.#decide(x, lane);
   }
 
@@ -502,7 +524,8 @@ class World {
         else answer('rows', { q: m.q!, rows: [node.rows[0], node.rows[1]] });
         return true;
       case 'write': {
-        const t = this.#take(node, m.record!, m.decided);
+        const isUnmet = m.guards?.some((s, key) => s !== node.rows[key]!.s) && !this.#has('guards-ignored');
+        const t = isUnmet ? 'no' : this.#take(node, m.record!, m.decided);
         if (t !== 'late') answer(t, { n: m.record!.n });
         return true;
       }
@@ -547,8 +570,16 @@ class World {
       this.#hasRead(y, lane);
     } else if (m.t === 'stored' && lane.phase === 'write' && m.n === lane.n) {
       lane.heard |= 1 << x;
+      if (lane.guards !== undefined) this.#met(y, lane);
       if (this.#isEnough(lane.heard, 'write', lane.page)) this.#decide(y, lane);
     } else if (m.t === 'no' && lane.phase !== 'idle' && lane.phase !== 'look') this.#refused(x, y, lane, m);
+  }
+
+  #met(x: number, lane: Lane): void {
+    const { record, decided } = lane;
+    lane.guards = undefined;
+    if (this.#take(this.nodes[x]!, record!, decided) === 'stored') lane.heard |= 1 << x;
+    this.#sendAll(x, { t: 'write', record, decided });
   }
 
   #refused(x: number, y: number, lane: Lane, m: Message): void {
@@ -595,6 +626,7 @@ class World {
     const others = this.nodes.filter((other) => other !== node);
     if (node.isLost) {
       if (others.some(({ isUp }) => !isUp)) return;
+      if (!this.#has('earlier-run-counted')) this.#reborn(x);
       for (const { rows, promised, record } of this.#has('relearned-from-one')
         ? others.slice(0, 1)
         : others) {
@@ -605,6 +637,15 @@ class World {
       }
     }
     Object.assign(node, { isUp: true, isLost: false });
+  }
+
+  /** The others know of a new run before it is made whole: that the one before took a record counts no more (docs/design/lost-disks.md). */
+  #reborn(x: number): void {
+    for (const [y, { lane }] of this.nodes.entries()) {
+      const at = x * this.#count + y;
+      this.pipes[at] = this.pipes[at]!.filter(({ t }) => t !== 'stored');
+      if (lane?.phase === 'write') lane.heard &= ~(1 << x);
+    }
   }
 
   /** A node turns to the next page of the change of owners: when all know this one, and the newcomer has the rows. */

@@ -19,6 +19,7 @@ import type { Pending } from '../shared/collections.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, observeStamp, quorumError } from '../shared/context.ts';
 import { leadingActorOf } from '../shared/identity.ts';
+import { GUARDS_MAX, type Guard, mayGuard, NO_GUARDS } from '../strict/guards.ts';
 import { type Held, isSame, type Lead, type LeadDone } from '../strict/lead.ts';
 import { mayVote } from '../strict/may-vote.ts';
 import type { StrictSlots } from '../strict/strict-slots.ts';
@@ -43,8 +44,10 @@ export class LedPath implements RoundPath {
   #w = 0;
   #lead: Lead | undefined = undefined;
   readonly #pending: Pending = () => this.#lead!.pending;
-  /** Keys of which only the own copy was looked at: whether it is the newest is asked when the programs have run. */
+  /** Keys of which only the own copy was looked at: whether it is the newest is asked when the programs have run, or with their record. */
   #unchecked: KeyState[] = [];
+  /** All keys that the programs saw. */
+  #shown: KeyState[] = [];
   #asksFirst = false;
 
   constructor(context: NodeContext, strict: StrictSlots, slot: number, deadline: number) {
@@ -60,6 +63,7 @@ export class LedPath implements RoundPath {
 
   begin(done: (error: CodedError | undefined) => void): void {
     this.#unchecked = [];
+    this.#shown = [];
     this.#strict.lead(this.#slot, this.#deadline, (error, lead) => {
       this.#lead = lead;
       done(error ?? this.#clockError(lead!));
@@ -88,6 +92,7 @@ export class LedPath implements RoundPath {
     this.#r = Math.max(this.#r, policy.r);
     this.#w = Math.max(this.#w, policy.w);
     state.pending = this.#pending;
+    this.#shown.push(state);
     const own = this.#asksFirst ? undefined : this.#own(state.rowKey);
     if (own === undefined) {
       this.ask(state, done);
@@ -198,7 +203,7 @@ export class LedPath implements RoundPath {
       });
       return;
     }
-    this.#propose(lead, noRows, (failure) => {
+    this.#propose(lead, noRows, NO_GUARDS, (failure) => {
       // The programs wrote nothing, whatever became of what was pending.
       if (!(failure instanceof CodedError)) done(failure);
       else done(new CodedError(failure.code, 'fail', failure.message));
@@ -206,17 +211,31 @@ export class LedPath implements RoundPath {
   }
 
   write(states: readonly KeyState[], done: WrittenDone): void {
+    if (this.#mayGuard) {
+      this.#write(states, done);
+      return;
+    }
     this.#check((isNewest) => {
       if (isNewest) this.#write(states, done);
       else done('again');
     });
   }
 
+  /** Whether the record can ask for the keys that are unchecked, by its guards. */
+  get #mayGuard(): boolean {
+    const { plans, replica } = this.#context;
+    const unchecked = this.#unchecked;
+    if (unchecked.length > GUARDS_MAX || !mayGuard(plans.of(this.#slot), this.#r)) return false;
+    return unchecked.every(({ rowKey }) => !replica.isPending(rowKey));
+  }
+
   #write(states: readonly KeyState[], done: WrittenDone): void {
     const context = this.#context;
     const rows: Map<RowKey, Row> = new Map();
-    const all = (error: CodedError | undefined, progress?: WriteProgress): void =>
+    const all = (error: CodedError | undefined, progress?: WriteProgress): void => {
+      if (error !== undefined) this.#failShown(error);
       endAll(states, { error, progress }, done);
+    };
     try {
       for (const state of states) {
         const { rowKey, stamp, written } = state;
@@ -247,24 +266,37 @@ export class LedPath implements RoundPath {
       return;
     }
     const lead = this.#lead!;
-    this.#propose(lead, rows, (error, progress) => {
+    const guards = this.#unchecked.map(({ rowKey, row, stamp = STAMP_NONE }) => ({ rowKey, row, stamp }));
+    this.#propose(lead, rows, guards, (error, progress) => {
       if (error !== undefined) for (const { rowKey } of states) context.collections.forget(rowKey);
-      if (error === 'again') done('again');
-      else all(error, progress);
+      else for (const guard of guards) if (!rows.has(guard.rowKey)) lead.wasRead(guard.rowKey, guard);
+      if (error !== 'again') all(error, progress);
+      else {
+        this.#asksFirst ||= guards.length > 0;
+        done('again');
+      }
     });
   }
 
+  /** Only a record that is decided shows that what was read is the newest: who only looked fails with it. */
+  #failShown({ code, message }: CodedError): void {
+    const outcome = { error: new CodedError(code, 'fail', message), progress: undefined };
+    for (const state of this.#shown) state.outcome = outcome;
+  }
+
   /** `again`: the record was not sent, or came to nothing. */
-  #propose(lead: Lead, written: ReadonlyMap<RowKey, Row>, done: ProposeDone): void {
+  #propose(lead: Lead, written: ReadonlyMap<RowKey, Row>, guards: readonly Guard[], done: ProposeDone): void {
     const record = lead.next(written, this.#context.now());
-    this.#strict.write(lead, record, this.#w, this.#deadline, (outcome, code, progress) => {
+    this.#strict.write(lead, record, guards, this.#w, this.#deadline, (outcome, code, progress) => {
       if (outcome === 'decided') {
         done(undefined, progress);
         return;
       }
       // Whoever leads next may find it all the same: what is written anew must not be alive in it.
       const { replica } = this.#context;
-      if (outcome === 'flushed' && [...written].every(([rowKey, row]) => replica.isFlushed(rowKey, row))) {
+      const isDead =
+        outcome === 'flushed' && [...written].every(([rowKey, row]) => replica.isFlushed(rowKey, row));
+      if (isDead || outcome === 'unmet') {
         lead.withdraw(record);
         done('again');
         return;
@@ -312,7 +344,7 @@ export class LedPath implements RoundPath {
       if (fate !== undefined) conclude(fate);
       else if (lead === undefined) done(this.#unknown(error));
       else {
-        this.#propose(lead, noRows, (failure) => {
+        this.#propose(lead, noRows, NO_GUARDS, (failure) => {
           if (failure === undefined) conclude(lead.fateOf(record));
           else if (failure === 'again') this.#findOut(record, written, done);
           else done(this.#unknown(failure));

@@ -2,6 +2,9 @@
  * A redo record on its way to the owners of a slot. It is decided when a majority of each list of owners, and at least W of
  * it, has taken it; then they are told, and merge its rows into theirs. When a majority has done that, nothing of it is
  * pending any more, and they are told that too.
+ *
+ * A record with guards (`guards.ts`) may be made of old values, and whoever takes it may hand it to the next leader. So nobody, this node
+ * included, takes it without them before one owner has: that one's word and this node's are a read quorum.
  */
 
 import type { CodedError, ErrorCode } from '../../base/errors.ts';
@@ -19,20 +22,25 @@ import type { Link } from '../peers/links.ts';
 import { isTooFarAhead, type NodeContext, refusalCode } from '../shared/context.ts';
 import { Flight } from '../shared/flights.ts';
 import { isBusy } from './busy.ts';
+import { type Guard, NO_GUARDS, writeGuards } from './guards.ts';
 import type { Lead } from './lead.ts';
 import { mayVote } from './may-vote.ts';
 
 /**
  * `decided`; `refused`: no owner took it; `open`: some may have, and another ballot has to find out; `unsent`: owners
- * changed since the lead was won; `flushed`: rows of it are dead by a flush that this node had not heard of.
+ * changed since the lead was won; `flushed`: rows of it are dead by a flush that this node had not heard of; `unmet`: no owner took it,
+ * and one holds other rows than its guards say.
  */
-export type RecordOutcome = 'decided' | 'refused' | 'open' | 'unsent' | 'flushed';
+export type RecordOutcome = 'decided' | 'refused' | 'open' | 'unsent' | 'flushed' | 'unmet';
 
 export type RecordDone = (
   outcome: RecordOutcome,
   code: ErrorCode | undefined,
   progress: WriteProgress,
 ) => void;
+
+/** When an owner did not meet the guards, the other is waited for so long, milliseconds: then another ballot is the shorter way. */
+const unmetMs = 50;
 
 export class RecordFlight extends Flight implements WriteProgress {
   readonly #context: NodeContext;
@@ -42,6 +50,10 @@ export class RecordFlight extends Flight implements WriteProgress {
   readonly #decidedBefore: RecordId | undefined;
   /** Those of its rows that are known to be dead by a flush. */
   readonly #dead: readonly RowKey[];
+  /** None once an owner met them. */
+  #guards: readonly Guard[];
+  /** An owner that did not, and until when the other is waited for. */
+  #unmet: { readonly peer: NodeId; readonly until: number } | undefined = undefined;
   readonly #w: number;
   readonly #plan: Plan;
   #done: RecordDone | undefined;
@@ -61,6 +73,7 @@ export class RecordFlight extends Flight implements WriteProgress {
     records: RedoRecords,
     lead: Lead,
     record: RedoRecord,
+    guards: readonly Guard[],
     w: number,
     deadline: number,
     done: RecordDone,
@@ -75,6 +88,7 @@ export class RecordFlight extends Flight implements WriteProgress {
     const isAnyFlushed = replica.flushes.changes > 0;
     const isDead = ([rowKey, row]: [RowKey, Row]): boolean => replica.isFlushed(rowKey, row);
     this.#dead = isAnyFlushed ? [...record.rows].filter(isDead).map(([rowKey]) => rowKey) : [];
+    this.#guards = guards;
     this.#w = w;
     this.#done = done;
     this.#plan = context.plans.of(lead.slot);
@@ -92,7 +106,7 @@ export class RecordFlight extends Flight implements WriteProgress {
 
   start(): void {
     const { flights, self } = this.#context;
-    const { slot, epoch } = this.#lead;
+    const { epoch } = this.#lead;
     flights.add(this);
     if (this.#plan.epoch !== epoch) {
       this.#answer('unsent', undefined);
@@ -104,17 +118,22 @@ export class RecordFlight extends Flight implements WriteProgress {
       this.#end();
       return;
     }
-    if (this.#plan.selfIsTarget) this.#waiting.add(self);
     for (const peer of this.#plan.targets) if (peer !== self) this.#send(peer);
-    if (!this.#plan.selfIsTarget) {
-      this.#check();
-      return;
-    }
+    if (this.#plan.selfIsTarget && this.#guards.length === 0) this.#takeHere();
+    else this.#check();
+  }
+
+  #takeHere(): void {
+    const { self } = this.#context;
+    const { slot } = this.#lead;
+    this.#waiting.add(self);
     if (!mayVote(this.#context, slot)) {
       this.refusedBy(self, 'unavailable');
       return;
     }
     const stored = (error: CodedError | undefined): void => {
+      // The others may have decided it meanwhile: that it is taken here does not say that its rows are merged.
+      if (this.#applied !== undefined) return;
       if (error === undefined) this.storedBy(self);
       else this.refusedBy(self, refusalCode(error));
     };
@@ -139,6 +158,7 @@ export class RecordFlight extends Flight implements WriteProgress {
     if (this.#applied === undefined) {
       writeFamilyHead(writer, RECORD, this.id);
       writer.u16(this.#lead.slot);
+      writeGuards(writer, this.#guards);
       writer.u32(this.#dead.length);
       for (const rowKey of this.#dead) writer.text(rowKey);
       writer.u32(this.#decidedBefore?.number ?? 0);
@@ -152,7 +172,7 @@ export class RecordFlight extends Flight implements WriteProgress {
   }
 
   override storedBy(peer: NodeId): void {
-    if (!this.#waiting.delete(peer)) return;
+    if (this.#isOver || !this.#waiting.delete(peer)) return;
     const { peerRecords, self } = this.#context;
     // Should it lose its disk, it is told how far it had come.
     if (peer !== self)
@@ -160,7 +180,8 @@ export class RecordFlight extends Flight implements WriteProgress {
         peerRecords.acknowledged(peer, rowTime(row), rowLogical(row));
     if (this.#applied === undefined) {
       this.#taken.add(peer);
-      if (this.#taken.isQuorum(this.#w, true)) this.#decide();
+      if (this.#guards.length > 0) this.#met();
+      else if (this.#taken.isQuorum(this.#w, true)) this.#decide();
       else this.#check();
       return;
     }
@@ -168,6 +189,27 @@ export class RecordFlight extends Flight implements WriteProgress {
     this.#applied.add(peer);
     if (!this.#isClear && this.#applied.isQuorum(this.#w, true)) this.#clear();
     this.#check();
+  }
+
+  /** A read quorum holds what the round ran on: from now on it is a record as any other. */
+  #met(): void {
+    this.#guards = NO_GUARDS;
+    if (this.#unmet !== undefined) this.#send(this.#unmet.peer);
+    this.#unmet = undefined;
+    this.#takeHere();
+  }
+
+  /** An owner holds other rows than the guards say, and took nothing. */
+  override readStamp(link: Link): void {
+    const peer = link.member.id;
+    if (this.#applied !== undefined || !this.#waiting.delete(peer)) return;
+    if (this.#guards.length === 0) this.#send(peer);
+    else this.#unmet = { peer, until: this.#context.now() + unmetMs };
+    this.#check();
+  }
+
+  override tick(now: number): void {
+    if (this.#unmet !== undefined && now >= this.#unmet.until) this.#leaveOpen(undefined);
   }
 
   /** Nobody has to keep its rows any more. They are told at once: rows that are kept for a while cost more than the message. */
@@ -252,13 +294,7 @@ export class RecordFlight extends Flight implements WriteProgress {
 
   /** By other lists of owners it may not be decided: the next ballot counts by them. */
   override topologyChanged(): void {
-    if (this.#done === undefined) {
-      this.#end();
-      return;
-    }
-    this.#isUncertain = true;
-    this.#answer('open', undefined);
-    this.#end();
+    this.#leaveOpen(undefined);
   }
 
   #lose(peer: NodeId): void {
@@ -268,10 +304,13 @@ export class RecordFlight extends Flight implements WriteProgress {
   #check(): void {
     if (this.#applied === undefined) {
       if (this.#done === undefined || this.#taken.isQuorum(this.#w, true, this.#waiting)) return;
+      // One yes brings this node's own with it.
+      if (this.#guards.length > 0 && this.#isWaiting) return;
       // That nobody took it is known when all were heard.
       const isNowhere = !this.#isUncertain && this.#plan.targets.every((peer) => !this.#taken.has(peer));
       if (isNowhere && this.#isWaiting) return;
-      this.#answer(isNowhere ? 'refused' : 'open', this.#refusal);
+      const untaken = this.#unmet === undefined ? 'refused' : 'unmet';
+      this.#answer(isNowhere ? untaken : 'open', this.#refusal);
       this.#end();
     } else if (!this.#isWaiting) this.#end();
   }
@@ -281,8 +320,12 @@ export class RecordFlight extends Flight implements WriteProgress {
   }
 
   override expire(): void {
-    this.#isUncertain = true;
-    this.#answer('open', 'deadline-exceeded');
+    this.#leaveOpen('deadline-exceeded');
+  }
+
+  /** Gives up. Unless it is decided by now, another ballot has to find out. */
+  #leaveOpen(code: ErrorCode | undefined): void {
+    this.#answer('open', code);
     this.#end();
   }
 

@@ -24,6 +24,7 @@ import {
   writeFamilyHead,
   writeFlushedUpTo,
   writeReadFlushedUpTo,
+  writeReadStamp,
   writeRefused,
   writeStored,
 } from '../../wire/messages.ts';
@@ -51,6 +52,7 @@ import { BallotFlight } from './ballot-flight.ts';
 import { isBusy } from './busy.ts';
 import { ConfirmFlight } from './confirm-flight.ts';
 import { FetchFlight } from './fetch-flight.ts';
+import { type Guard, isMet, readGuards } from './guards.ts';
 import { KnownRows, Lead, type LeadDone, type WonBallot } from './lead.ts';
 import { mayVote } from './may-vote.ts';
 import { type RecordDone, RecordFlight } from './record-flight.ts';
@@ -177,7 +179,14 @@ export class StrictSlots implements FamilyHandler {
   }
 
   /** Sends the next record of a slot that this node leads (`Lead.next`). */
-  write(lead: Lead, record: RedoRecord, w: number, deadline: number, done: RecordDone): void {
+  write(
+    lead: Lead,
+    record: RedoRecord,
+    guards: readonly Guard[],
+    w: number,
+    deadline: number,
+    done: RecordDone,
+  ): void {
     const group = this.#records.groupOf(lead.slot);
     const ended: RecordDone = (outcome, code, progress) => {
       if (outcome === 'decided') this.#vain.delete(group);
@@ -185,7 +194,7 @@ export class StrictSlots implements FamilyHandler {
       done(outcome, code, progress);
     };
     this.#heard(lead.slot);
-    new RecordFlight(this.#context, this.#records, lead, record, w, deadline, ended).start();
+    new RecordFlight(this.#context, this.#records, lead, record, guards, w, deadline, ended).start();
   }
 
   /** Asks a majority, and at least `r`, whether this node still leads a slot. */
@@ -336,6 +345,7 @@ export class StrictSlots implements FamilyHandler {
   #take(link: Link, id: number, slot: number, reader: ByteReader): void {
     const context = this.#context;
     const { replica } = context;
+    const guards = readGuards(reader);
     const known = new Set<RowKey>();
     for (let left = reader.u32(); left > 0; left--) known.add(reader.text());
     const number = reader.u32();
@@ -354,6 +364,12 @@ export class StrictSlots implements FamilyHandler {
     }
     if (refusal !== undefined) {
       this.#refuse(link, id, refusal);
+      return;
+    }
+    const unmet = guards.find((guard) => !isMet(replica, guard));
+    if (unmet !== undefined) {
+      const writer = context.links.writer(link);
+      if (writer !== undefined) writeReadStamp(writer, id, unmet.stamp);
       return;
     }
     if (flushed !== undefined) {

@@ -32,6 +32,13 @@ function keyThat(isSuch: (slot: number) => boolean): string {
   for (let at = 0; ; at++) if (isSuch(slotOf(`key-${at}`))) return `key-${at}`;
 }
 
+/** Whether a note of a record on the disk of a node holds rows. */
+function keepsRows(cluster: PumpedCluster, id: string): boolean {
+  return [...cluster.seat(id).storage.entries].some(
+    ([name, note]) => name.startsWith(REDO_PREFIX) && rowsOfNote(note).size > 0,
+  );
+}
+
 describe('a strict counter', () => {
   it('counts each increment once, whoever is asked and whoever goes', () => {
     const cluster = new PumpedCluster({ policy: strict });
@@ -55,8 +62,8 @@ describe('a strict counter', () => {
     cluster.finish();
   });
 
-  it('is read from others once while its slot is led by one node', () => {
-    const cluster = new PumpedCluster({ policy: strict });
+  it('of five owners is read from others once while its slot is led by one node', () => {
+    const cluster = new PumpedCluster({ policy: { r: 3, w: 3, strict: true }, nodes: 5, replicas: 5 });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     const asksOthers = (): boolean => {
       const from = cluster.trace.length;
@@ -137,6 +144,30 @@ describe('a strict counter', () => {
 });
 
 describe('a strict write', () => {
+  for (const bug of [undefined, 'taken-counted-as-merged']) {
+    it(`${bug === undefined ? 'stays' : `planted bug ${bug}: does not stay`} in its record while one owner alone has merged it`, async () => {
+      const { nodeClass = Node } = await nodesWith(bug);
+      const cluster = new PumpedCluster({ policy: strict, nodeClass });
+      const key = cluster.keyOf('n1', 'n2', 'n3');
+      cluster.mustWrite('n1', key, 'old');
+      cluster.advance(1000, 50);
+      const { storage } = cluster.seat('n1');
+      storage.automatic = false;
+      const write = cluster.write('n1', key, 'new');
+      until(cluster, () => write.isDone);
+      // The leader's disk has the record only now, and the row not yet.
+      cluster.hold('n1', 'n3');
+      storage.complete();
+      cluster.advance(700, 50);
+      assert.deepEqual(
+        cluster.ids.map((id) => textOf(cluster.stored(id, key))),
+        ['old', 'new', 'old'],
+      );
+      assert.equal(keepsRows(cluster, 'n2'), bug === undefined);
+      cluster.finish();
+    });
+  }
+
   it('that its leader left half-way is finished, or gone, for good', () => {
     const cluster = new PumpedCluster({ policy: strict });
     const key = cluster.keyOf('n1', 'n2', 'n3');
@@ -198,16 +229,12 @@ describe('a strict write', () => {
       const owns = ({ read }: Topology): boolean => read.preferenceList(slot).includes('n1');
       return owns(topology) && !owns(moved);
     });
-    const keeps = (id: string): boolean =>
-      [...cluster.seat(id).storage.entries].some(
-        ([name, note]) => name.startsWith(REDO_PREFIX) && rowsOfNote(note).size > 0,
-      );
     cluster.mustWrite('n1', key, 'value');
     for (const id of cluster.ids) cluster.kill(id);
-    assert.ok(keeps('n1'));
+    assert.ok(keepsRows(cluster, 'n1'));
     for (const id of cluster.ids) cluster.restart(id, undefined, moved);
     cluster.advance(4000, 50);
-    for (const id of cluster.ids) assert.equal(keeps(id), false, id);
+    for (const id of cluster.ids) assert.equal(keepsRows(cluster, id), false, id);
     assert.equal(cluster.mustRead('n1', key), 'value');
     cluster.finish();
   });
