@@ -128,8 +128,8 @@ const groupSlotsMax = 16;
 /** So long after a write all owners have its rows, and need not keep the record, unless something is amiss; milliseconds. */
 const writeMsMax = 1000;
 
-/** A stale note is written anew when no record took its place for so long, milliseconds. */
-const staleMsMax = 500;
+/** A stale note is written anew when no record took its place for so long, milliseconds: each one that a restart finds is a record to finish. */
+const staleMsMax = 200;
 
 export class RedoRecords {
   readonly #replica: Replica;
