@@ -19,9 +19,9 @@ import { join } from 'node:path';
 import { createHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { parseArgs } from 'node:util';
 import { crc32 } from 'node:zlib';
-import { blockCompression } from '../../src/adapters/block-compression.ts';
-import { DirectoryDisk } from '../../src/adapters/disk-directory.ts';
+import { engineParts } from '../../src/adapters/engine-parts.ts';
 import { SecureRandom } from '../../src/adapters/random.ts';
+import { ThreadWorker } from '../../src/adapters/thread-worker.ts';
 import type { ByteString } from '../../src/base/bytes.ts';
 import { accelerateCrc32 } from '../../src/base/crc32.ts';
 import { Prng } from '../../src/base/prng.ts';
@@ -92,12 +92,10 @@ async function open(name: string, directory: string): Promise<Storage> {
     return database;
   }
   const storage = new EngineStorage({
-    disk: new DirectoryDisk(directory),
+    ...engineParts(directory),
     random: new SecureRandom(),
     log: LOG_SILENT,
-    compression: blockCompression,
-    later: setImmediate,
-    clock: () => performance.now(),
+    worker: new ThreadWorker({ directory, log: LOG_SILENT }),
   });
   setInterval(() => storage.tick(), 1000).unref();
   return storage;
@@ -212,10 +210,12 @@ async function measure(name: string, directory: string): Promise<Figures> {
     held.reset();
     delay.enable();
     const cpu = process.cpuUsage();
+    const cpuMain = process.threadCpuUsage();
     const began = performance.now();
     const more = await run();
     const wallUs = ((performance.now() - began) * 1000) / rows;
     const { user, system } = process.cpuUsage(cpu);
+    const main = process.threadCpuUsage(cpuMain);
     delay.disable();
     const cpuUs = (user + system) / rows;
     steps.push({ what, wallUs, cpuUs });
@@ -223,7 +223,8 @@ async function measure(name: string, directory: string): Promise<Figures> {
     const [most, rare] = [delay.max, delay.percentile(99.9)].map((ns) => (ns / 1e6).toFixed(1));
     const [heldMost, heldRare] = [held.max, held.percentile(99.9)].map((us) => (us / 1000).toFixed(1));
     const delays = `delay p99.9 ${rare}, max ${most} ms, by processor time ${heldRare}, ${heldMost} ms`;
-    const times = `${wallUs.toFixed(2)} µs, ${cpuUs.toFixed(2)} µs CPU; ${delays}`;
+    const mainUs = (main.user + main.system) / rows;
+    const times = `${wallUs.toFixed(2)} µs, ${cpuUs.toFixed(2)} µs CPU, ${mainUs.toFixed(2)} on the main thread; ${delays}`;
     const sizes = `memory at most ${memory.toFixed(0)} MiB, disk at most ${spaceMax.toFixed(2)} x`;
     process.stdout.write(`${what}: ${times}; ${sizes}${more === undefined ? '' : `; ${more}`}\n`);
   };
@@ -246,7 +247,11 @@ async function measure(name: string, directory: string): Promise<Figures> {
       step('load', rowCount - firstRow, () =>
         write(store, rowCount - firstRow, (i) => rowOf(firstRow + i, 0)),
       ),
-    overwrite: () => step('overwrite', writes, () => write(store, writes, rowAt)),
+    overwrite: () =>
+      step('overwrite', writes, async () => {
+        await write(store, writes, rowAt);
+        return `writes were stopped ${store.figures().files?.stalls ?? 0} times`;
+      }),
     offer: () =>
       step(`${flags.rate} rows a second`, writes, async () => {
         return `a batch took at most ${(await offer(store, writes, rowAt)).toFixed(1)} ms`;

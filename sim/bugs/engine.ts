@@ -53,8 +53,8 @@ export const ENGINE_BUGS: readonly PlantedBug[] = [
     patches: [
       {
         file: 'src/engine/tree.ts',
-        sound: 'info.liveBytes > 0));',
-        broken: 'info.liveBytes > info.rowBytes / 4));',
+        sound: 'info.liveBytes > 0);',
+        broken: 'info.liveBytes > info.rowBytes / 4);',
       },
     ],
   },

@@ -8,16 +8,15 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { CodedError } from '../base/errors.ts';
-import type { IsCounted } from '../engine/flush.ts';
 import { EngineStorage } from '../engine/storage.ts';
 import type { Log } from '../ports/log.ts';
 import type { Random } from '../ports/random.ts';
 import type { Durability } from '../ports/storage.ts';
-import { blockCompression } from './block-compression.ts';
-import { DirectoryDisk } from './disk-directory.ts';
 import { syncPath } from './durable-file.ts';
+import { engineParts } from './engine-parts.ts';
 import { clearLoss, type Loss, readLoss, writeLoss } from './loss-note.ts';
 import { MachineMark } from './machine-mark.ts';
+import { ThreadWorker } from './thread-worker.ts';
 
 export interface DiskStorageOptions {
   readonly random: Random;
@@ -31,8 +30,6 @@ export interface DiskStorageOptions {
   /** Memory for blocks that were read lately, and for rows (default 64 MiB each). */
   readonly blockCacheBytes?: number;
   readonly rowCacheBytes?: number;
-  /** Which rows count as keys. */
-  readonly isCounted?: IsCounted;
   /** The engine failed for good, and says why. */
   readonly onFail?: (failure: string) => void;
 }
@@ -59,11 +56,9 @@ export class DiskStorage extends EngineStorage {
     syncPath(directory);
     super({
       ...options,
-      disk: new DirectoryDisk(directory),
-      compression: blockCompression,
-      later: (run) => void setImmediate(run),
+      ...engineParts(directory),
+      worker: new ThreadWorker({ directory, log: options.log }),
       soon: (run) => void setTimeout(run, 1),
-      clock: () => performance.now(),
     });
     this.#dataDir = dataDir;
     this.#mark = new MachineMark(dataDir);

@@ -11,16 +11,16 @@ import { CodedError } from '../base/errors.ts';
 import { Balance } from './balance.ts';
 import { Cache } from './cache.ts';
 import { ColdWriter } from './cold-writer.ts';
-import { withRun } from './flush.ts';
 import { FRAME_HEAD_BYTES, FRAME_KIND, type Frame, FrameWalk } from './frame.ts';
 import { type Job, READ_COST } from './job.ts';
+import type { JobContext } from './job-context.ts';
 import { LOG_BEGIN, readLogRows, VALUE_BYTES_BESIDE } from './log-format.ts';
+import type { TreeInfo } from './manifest.ts';
 import { sortRows } from './ordered-keys.ts';
 import { PackedRows } from './packed-rows.ts';
-import { Run } from './run.ts';
+import { finderOf } from './run.ts';
 import type { TableRow } from './table-row.ts';
-import type { Tree } from './tree.ts';
-import { unpacked, type ValueFile, type ValueHost } from './value-file.ts';
+import { type Compression, unpacked, type ValueFile, type ValueHost } from './value-file.ts';
 
 /** Fields of a row in a file to be cleaned, whether it counts or not, in the order in which they are filled; see `PackedRows`. */
 const VICTIM = 1;
@@ -79,17 +79,23 @@ const valueBytes = 64 * 1024;
 /** Cost of a piece of work. */
 const pieceCost = 50;
 
-export function* clean(tree: Tree, victims: readonly ValueFile[], tableBytes: number): Job {
-  const balance = new Balance(tree.state);
+export interface Cleaned {
+  readonly tree: TreeInfo;
+  /** Numbers of the files that stay, since something in them could not be read. */
+  readonly damagedFiles: readonly number[];
+}
+
+export function* clean(context: JobContext, victims: readonly ValueFile[]): Job<Cleaned> {
+  const { tree, files, compression, tableBytes } = context;
+  const balance = new Balance(tree);
   const rows = new LyingRows();
   const damaged = new Set<ValueFile>();
   for (let i = 0; i < victims.length; i++) {
-    if (!(yield* gather(tree, victims[i]!, i, rows))) damaged.add(victims[i]!);
+    if (!(yield* gather(compression, victims[i]!, i, rows))) damaged.add(victims[i]!);
   }
-  const { compression } = tree;
   const host: ValueHost = { blocks: new Cache(blocksBytes, blocksBytes), compression, fileReads: 0 };
-  const find = tree.finder();
-  const writer = new ColdWriter(tree, balance, tableBytes);
+  const find = finderOf(yield* context.tables.open(tree.runs), files.store);
+  const writer = new ColdWriter(files, compression, balance, tableBytes);
   const { prefixes } = rows;
   let memory = new Uint8Array(valueBytes);
   for (let prefix = prefixes.next(0, 1); prefix >= 0; prefix = prefixes.next(prefix + 1, 1)) {
@@ -101,7 +107,7 @@ export function* clean(tree: Tree, victims: readonly ValueFile[], tableBytes: nu
     for (const i of order) {
       const lying = group[i]!;
       const key = keys[i]!;
-      const reads = tree.fileReads + host.fileReads;
+      const reads = context.host.fileReads + host.fileReads;
       const row = find(key);
       const victim = victims[rows.get(lying, VICTIM)]!;
       if (row !== undefined && isAt(row, victim, rows.get(lying, FRAME), rows.get(lying, AT))) {
@@ -114,35 +120,29 @@ export function* clean(tree: Tree, victims: readonly ValueFile[], tableBytes: nu
           yield* writer.add({ key, value, counted });
         }
       }
-      cost += 2 + (tree.fileReads + host.fileReads - reads) * READ_COST;
+      cost += 2 + (context.host.fileReads + host.fileReads - reads) * READ_COST;
       if (cost < pieceCost) continue;
       yield cost;
       cost = 0;
     }
     yield cost;
   }
-  const { tables, valueFiles: written } = yield* writer.finish();
-  const valueFiles = balance.valueFiles(tree.store, written);
-  for (const victim of victims) {
-    if (damaged.has(victim)) tree.damagedFiles.add(victim.info.number);
-    else valueFiles.delete(victim.info.number);
-  }
-  yield* tree.install({
-    ...withRun(tree.state, new Run(tables)),
-    valueFiles,
-    liveBytes: balance.liveBytes,
-    liveTableBytes: balance.liveTableBytes,
-    counts: balance.counts,
-  });
+  const { tables, valueFiles } = yield* writer.finish();
+  const next = balance.treeWith(tables, valueFiles);
+  const emptied = new Set(victims.filter((victim) => !damaged.has(victim)).map(({ info }) => info.number));
+  return {
+    tree: { ...next, valueFiles: next.valueFiles.filter(({ number }) => !emptied.has(number)) },
+    damagedFiles: [...damaged].map(({ info }) => info.number),
+  };
 }
 
 /** Gathers the rows of a file whose values lie apart, by the first two bytes of their keys. @returns whether all of it could be read */
-function* gather(tree: Tree, victim: ValueFile, index: number, rows: LyingRows): Job<boolean> {
+function* gather(compression: Compression, victim: ValueFile, index: number, rows: LyingRows): Job<boolean> {
   const { file, salt, info } = victim;
   const walk = new FrameWalk(file, salt, info.isLog ? LOG_BEGIN : 0, info.bytes);
   let isWhole = true;
   for (let frame = walk.next(); frame !== undefined; frame = walk.next()) {
-    const payload = rowsOf(frame, tree);
+    const payload = rowsOf(frame, compression);
     if (payload === undefined) {
       isWhole = false;
       continue;
@@ -159,9 +159,9 @@ function* gather(tree: Tree, victim: ValueFile, index: number, rows: LyingRows):
   return isWhole && walk.gaps === 0 && walk.end === info.bytes;
 }
 
-function rowsOf(frame: Frame, tree: Tree): Uint8Array | undefined {
+function rowsOf(frame: Frame, compression: Compression): Uint8Array | undefined {
   if (frame.kind === FRAME_KIND.commit) return frame.payload;
-  return frame.kind === FRAME_KIND.values ? unpacked(frame, tree.compression) : new Uint8Array(0);
+  return frame.kind === FRAME_KIND.values ? unpacked(frame, compression) : new Uint8Array(0);
 }
 
 /** Whether the newest row of a key is the one that lies there. */

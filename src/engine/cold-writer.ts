@@ -2,15 +2,15 @@
 
 import { type ByteString, ByteWriter } from '../base/bytes.ts';
 import type { Balance } from './balance.ts';
-import { FileOutput } from './file-output.ts';
+import { type FileMaker, FileOutput } from './file-output.ts';
 import { FRAME_KIND } from './frame.ts';
 import type { Job } from './job.ts';
 import { LOG_ROW_BYTES, logRowBytes, VALUE_BYTES_BESIDE, writeLogRow } from './log-format.ts';
+import type { ValueFileInfo } from './manifest.ts';
 import { RunWriter } from './run-writer.ts';
-import type { Table } from './table.ts';
+import type { TableInfo } from './table.ts';
 import type { ValuePlace } from './table-row.ts';
-import type { Tree } from './tree.ts';
-import { ValueFile } from './value-file.ts';
+import type { Compression } from './value-file.ts';
 
 const blockBytes = 16 * 1024;
 
@@ -28,13 +28,14 @@ interface WaitingRow extends ColdRow {
 }
 
 export interface ColdFiles {
-  readonly tables: readonly Table[];
+  readonly tables: readonly TableInfo[];
   /** None if no value was large enough to lie apart. */
-  readonly valueFiles: readonly ValueFile[];
+  readonly valueFiles: readonly ValueFileInfo[];
 }
 
 export class ColdWriter {
-  readonly #tree: Tree;
+  readonly #files: FileMaker;
+  readonly #compression: Compression;
   readonly #balance: Balance;
   readonly #rows: RunWriter;
   #values: FileOutput | undefined;
@@ -44,10 +45,11 @@ export class ColdWriter {
   /** Bytes of the rows whose values are in the file. */
   #rowBytes = 0;
 
-  constructor(tree: Tree, balance: Balance, tableBytes: number) {
-    this.#tree = tree;
+  constructor(files: FileMaker, compression: Compression, balance: Balance, tableBytes: number) {
+    this.#files = files;
+    this.#compression = compression;
     this.#balance = balance;
-    this.#rows = new RunWriter(tree, tableBytes);
+    this.#rows = new RunWriter(files, tableBytes);
   }
 
   *add(row: ColdRow): Job {
@@ -79,9 +81,9 @@ export class ColdWriter {
     if (output !== undefined) yield* output.finish();
     const tables = yield* this.#rows.finish();
     if (output === undefined) return { tables, valueFiles: [] };
-    const { number, size: bytes, file } = output;
+    const { number, size: bytes } = output;
     const info = { number, isLog: false, bytes, rowBytes: this.#rowBytes, liveBytes: 0 };
-    return { tables, valueFiles: [new ValueFile(info, file, this.#tree.store)] };
+    return { tables, valueFiles: [info] };
   }
 
   /** Ends a block of values, and adds all rows that waited for it. */
@@ -104,9 +106,9 @@ export class ColdWriter {
   #writeBlock(): Omit<ValuePlace, 'check'> | undefined {
     const bytes = this.#block.view();
     if (bytes.length === 0) return undefined;
-    this.#values ??= new FileOutput(this.#tree, 'cold');
+    this.#values ??= new FileOutput(this.#files, 'cold');
     const output = this.#values;
-    const packed = this.#tree.compression.pack(bytes);
+    const packed = this.#compression.pack(bytes);
     const isWorthIt = packed.length < (bytes.length * 7) / 8;
     const frame = isWorthIt
       ? output.add(FRAME_KIND.values, bytes.length, packed)

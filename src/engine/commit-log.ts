@@ -17,10 +17,10 @@ import {
   LOG_HEAD_BYTES,
   LOG_ROW_BYTES,
   type LogEnd,
-  LogRowWriter,
   logHeadSalt,
   logRowBytes,
   writeLogHead,
+  writeLogRow,
 } from './log-format.ts';
 import type { LogMemory } from './memtable.ts';
 
@@ -52,13 +52,8 @@ export interface CommitLogOptions {
   readonly fileNumber: () => number;
   /** A log has its first commit, and the one before it has ended. */
   readonly onLog: (log: number, file: DiskFile, before: LogEnd) => void;
-  /** Rows are in the log: the checksums of long values, and where the first row begins in `memory`. */
-  readonly onRows: (
-    rows: readonly StorageWrite[],
-    crcs: readonly number[],
-    memory: LogMemory,
-    at: number,
-  ) => void;
+  /** Rows are in the log; the first begins at `at` in `memory`. */
+  readonly onRows: (rows: readonly StorageWrite[], memory: LogMemory, at: number) => void;
   /** Calls `run` in about a millisecond. If it is left out, a sync never waits for company. */
   readonly soon?: ((run: () => void) => void) | undefined;
   /** Nobody knows what is on the disk. */
@@ -250,10 +245,10 @@ export class CommitLog {
       sealFrame(memory.bytes, start, LOG_HEAD_BYTES, { salt, at, kind: FRAME_KIND.logHead, number: commit });
     }
     const frameStart = start + headBytes;
-    const out = new LogRowWriter(memory.bytes, frameStart + FRAME_HEAD_BYTES);
-    const crcs = rows.map((row) => out.write(row));
+    let rowAt = frameStart + FRAME_HEAD_BYTES;
+    for (const row of rows) rowAt = writeLogRow(memory.bytes, rowAt, row);
     const frame = { salt: this.#salt, at: at + headBytes, kind: FRAME_KIND.commit, number: commit };
-    const bytes = sealFrame(memory.bytes, frameStart, payloadBytes, frame, out.crc);
+    const bytes = sealFrame(memory.bytes, frameStart, payloadBytes, frame);
     const file = this.#file!;
     const written = new Uint8Array(memory.bytes.buffer, start, headBytes + bytes);
     this.#isWriting = true;
@@ -272,7 +267,7 @@ export class CommitLog {
         this.#unsynced.add(file);
         if (bytes >= this.bytesRefused) this.bytesRefused = 0;
         if (isFirst) this.#options.onLog(this.#number, file, before);
-        this.#options.onRows(rows, crcs, memory, frameStart + FRAME_HEAD_BYTES);
+        this.#options.onRows(rows, memory, frameStart + FRAME_HEAD_BYTES);
         // Only now: whoever hears of the above may want to write on.
         this.#isWriting = false;
         this.#stored(batches);

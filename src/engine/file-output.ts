@@ -1,7 +1,7 @@
 /** A new file that is written frame by frame, in large pieces. */
 
 import { ByteWriter } from '../base/bytes.ts';
-import type { DiskFile } from '../ports/disk.ts';
+import type { Disk, DiskFile } from '../ports/disk.ts';
 import { FRAME_HEAD_BYTES, type FrameKind, frameBytes, saltOf, sealFrame } from './frame.ts';
 import type { Job } from './job.ts';
 
@@ -19,13 +19,42 @@ export function parseFileName(name: string): { type: FileType; number: number } 
   return match === null ? undefined : { type: match[1] as FileType, number: Number(match[2]) };
 }
 
-/** Who makes new files for jobs, and takes care of them if a job fails. */
-export interface FileMaker {
+/**
+ * Logs have odd numbers and the files of jobs even ones, so that two threads can make files without asking each other.
+ * @returns the first number for a file of that type from `least` on
+ */
+export function fileNumberFrom(least: number, type: FileType): number {
+  return least % 2 === (type === 'log' ? 1 : 0) ? least : least + 1;
+}
+
+/** Makes the files of one job. */
+export class FileMaker {
   readonly store: number;
-  /** Bytes that were written to files made here. */
-  bytesWritten: number;
+  /** Bytes that were written to them. */
+  bytesWritten = 0;
+  readonly #disk: Disk;
+  readonly #files: DiskFile[] = [];
+  #least: number;
+
+  /** @param least no file of a job has this number, or a greater one */
+  constructor(disk: Disk, store: number, least: number) {
+    this.#disk = disk;
+    this.store = store;
+    this.#least = least;
+  }
+
   /** @throws CodedError */
-  makeFile(type: FileType): { readonly number: number; readonly file: DiskFile };
+  makeFile(type: FileType): { readonly number: number; readonly file: DiskFile } {
+    const number = fileNumberFrom(this.#least, type);
+    this.#least = number + 1;
+    const file = this.#disk.create(fileName(type, number));
+    this.#files.push(file);
+    return { number, file };
+  }
+
+  close(): void {
+    for (const file of this.#files.splice(0)) file.close();
+  }
 }
 
 export class FileOutput {

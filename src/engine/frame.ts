@@ -16,7 +16,7 @@
  */
 
 import { readU32, readU48, writeU32, writeU48 } from '../base/bytes.ts';
-import { crc32, crc32Joined, crc32Short } from '../base/crc32.ts';
+import { crc32 } from '../base/crc32.ts';
 import { CodedError } from '../base/errors.ts';
 import type { DiskFile } from '../ports/disk.ts';
 
@@ -76,7 +76,6 @@ export interface FramePlace {
 
 /**
  * Makes a frame of the payload that lies in `bytes` 20 bytes behind `start`; room up to `frameBytes` is filled with zeros.
- * @param payloadCrc CRC-32 of the payload, if it is known
  * @returns the bytes it takes
  */
 export function sealFrame(
@@ -84,7 +83,6 @@ export function sealFrame(
   start: number,
   payloadLength: number,
   { salt, at, kind, number }: FramePlace,
-  payloadCrc?: number,
 ): number {
   const marker = markerOf(salt, at);
   const total = frameBytes(payloadLength);
@@ -94,15 +92,7 @@ export function sealFrame(
   bytes[start + 18] = 0;
   bytes[start + 19] = kind;
   bytes.fill(0, start + FRAME_HEAD_BYTES + payloadLength, start + total);
-  const crc =
-    payloadCrc === undefined
-      ? crcOf(bytes, start, payloadLength, marker)
-      : crc32Joined(
-          crc32Short(bytes, start + 8, start + FRAME_HEAD_BYTES, marker),
-          payloadCrc,
-          payloadLength,
-        );
-  writeU32(bytes, start + 4, crc);
+  writeU32(bytes, start + 4, crcOf(bytes, start, payloadLength, marker));
   return total;
 }
 

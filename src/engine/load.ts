@@ -10,11 +10,11 @@ import type { Random } from '../ports/random.ts';
 import type { StorageEntry } from '../ports/storage.ts';
 import { Balance } from './balance.ts';
 import { ColdWriter } from './cold-writer.ts';
+import { FileMaker } from './file-output.ts';
 import type { IsCounted } from './flush.ts';
 import type { Job } from './job.ts';
 import { after } from './reader.ts';
 import { openStore } from './recovery.ts';
-import { Run } from './run.ts';
 import type { Tree } from './tree.ts';
 import type { Compression } from './value-file.ts';
 
@@ -40,16 +40,21 @@ export function* load(options: LoadOptions): Job {
   const { tree, durable, tidy } = openStore(disk, random, {
     compression,
     cacheBytes: 0,
-    largeBytes: 0,
     onLoss: () => {},
   });
+  let files: FileMaker | undefined;
   try {
     yield* tidy();
     yield (done) => durable.sync(done);
     let from: ByteString | undefined = keyBehind(tree);
-    while (from !== undefined) from = yield* loadPiece(tree, from, options);
+    while (from !== undefined) {
+      files = new FileMaker(disk, tree.store, tree.fileNumberLeast);
+      from = yield* loadPiece(tree, files, from, options);
+      files.close();
+    }
     yield (done) => disk.syncNames(done);
   } finally {
+    files?.close();
     tree.close();
     durable.file.close();
   }
@@ -64,11 +69,13 @@ function keyBehind(tree: Tree): ByteString {
 /** @returns where the next piece begins; undefined if there is none */
 function* loadPiece(
   tree: Tree,
+  files: FileMaker,
   start: ByteString,
   { read, isCounted, pieceBytes, onPiece }: LoadOptions,
 ): Job<ByteString | undefined> {
-  const balance = new Balance(tree.state);
-  const writer = new ColdWriter(tree, balance, pieceBytes / 4);
+  const before = tree.info;
+  const balance = new Balance(before);
+  const writer = new ColdWriter(files, tree.compression, balance, pieceBytes / 4);
   let from: ByteString | undefined = start;
   let last = start;
   let bytes = 0;
@@ -89,14 +96,8 @@ function* loadPiece(
   }
   const { tables, valueFiles } = yield* writer.finish();
   if (tables.length === 0) return undefined;
-  yield* tree.install({
-    ...tree.state,
-    runs: [new Run([...(tree.state.runs[0]?.tables ?? []), ...tables])],
-    valueFiles: balance.valueFiles(tree.store, valueFiles),
-    liveBytes: balance.liveBytes,
-    liveTableBytes: balance.liveTableBytes,
-    counts: balance.counts,
-  });
+  const runs = [{ from: '', tables: [...(before.runs[0]?.tables ?? []), ...tables] }];
+  yield* tree.install({ ...balance.treeWith([], valueFiles), runs });
   onPiece(last);
   return from;
 }

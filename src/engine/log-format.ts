@@ -5,7 +5,6 @@
  */
 
 import { readU32, readU48, writeU32, writeU48 } from '../base/bytes.ts';
-import { crc32, crc32Joined, crc32Short } from '../base/crc32.ts';
 import type { DiskFile } from '../ports/disk.ts';
 import type { StorageWrite } from '../ports/storage.ts';
 import { FRAME_KIND, frameBytes, readFrame, saltOf } from './frame.ts';
@@ -70,33 +69,6 @@ export function writeLogRow(bytes: Uint8Array, at: number, { key, value }: Stora
 
 /** Values up to this length lie beside their keys in key tables; of longer ones the checksum is kept. */
 export const VALUE_BYTES_BESIDE = 256;
-
-/** Writes the rows of a commit, and computes each checksum while their bytes are at hand. */
-export class LogRowWriter {
-  readonly bytes: Uint8Array;
-  at: number;
-  /** CRC-32 of all that was written. */
-  crc = 0;
-
-  constructor(bytes: Uint8Array, at: number) {
-    this.bytes = bytes;
-    this.at = at;
-  }
-
-  /** @returns the CRC-32 of the value if it is a long one, else 0 */
-  write(row: StorageWrite): number {
-    const { bytes, at } = this;
-    this.at = writeLogRow(bytes, at, row);
-    const length = row.value?.length ?? 0;
-    if (length <= VALUE_BYTES_BESIDE) {
-      this.crc = crc32Short(bytes, at, this.at, this.crc);
-      return 0;
-    }
-    const value = crc32(new Uint8Array(bytes.buffer, bytes.byteOffset + this.at - length, length));
-    this.crc = crc32Joined(crc32Short(bytes, at, this.at - length, this.crc), value, length);
-    return value;
-  }
-}
 
 /**
  * Tells each row of a commit: where its key and its value lie in the payload, the one right before the other, and the length of the

@@ -12,13 +12,13 @@ import {
   utf8Text,
   writeU32,
 } from '../base/bytes.ts';
-import { crc32 } from '../base/crc32.ts';
 import { CodedError } from '../base/errors.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
+import { fileName } from './file-output.ts';
 import { FRAME_HEAD_BYTES, FRAME_KIND, FrameWalk, frameBytes, saltOf, sealFrame } from './frame.ts';
 import type { Job } from './job.ts';
-import { PrefixCounts } from './prefix.ts';
-import type { TableInfo } from './table.ts';
+import { type PlainCounts, PrefixCounts } from './prefix.ts';
+import type { DamagedBlock, TableInfo } from './table.ts';
 
 /** A run: tables in key order, of which keys below `from` do not count. */
 export interface RunInfo {
@@ -37,9 +37,13 @@ export interface ValueFileInfo {
   readonly liveBytes: number;
 }
 
-export interface Manifest {
-  readonly store: number;
-  readonly version: number;
+/** The name of a value file. */
+export function valueFileName({ isLog, number }: ValueFileInfo): string {
+  return fileName(isLog ? 'log' : 'cold', number);
+}
+
+/** A state of the tree as plain data: what a job begins with, and what it makes. */
+export interface TreeInfo {
   /** Logs with a greater number are read when the store is opened. */
   readonly logFlushed: number;
   /** Number of the last commit in the logs up to there. */
@@ -51,9 +55,14 @@ export interface Manifest {
   readonly liveBytes: number;
   readonly liveTableBytes: number;
   /** How many rows there are whose keys begin with these two bytes. */
+  readonly counts: PlainCounts;
+}
+
+export interface Manifest extends TreeInfo {
+  readonly store: number;
+  readonly version: number;
   readonly counts: PrefixCounts;
-  /** Damaged blocks: number of the table, place. */
-  readonly damaged: readonly (readonly [number, number])[];
+  readonly damaged: readonly DamagedBlock[];
   /** Commits at the end of the logs that are known to be gone: the first and the last. */
   readonly gone: readonly [number, number];
   /** See `Tree`. */
@@ -101,10 +110,9 @@ export class ManifestFiles {
     const number = manifest.version;
     const second = Math.ceil(frameBytes(payload.length) / sectorBytes) * sectorBytes;
     const twice = new Uint8Array(second + frameBytes(payload.length));
-    const crc = crc32(payload);
     for (const at of [0, second]) {
       twice.set(payload, at + FRAME_HEAD_BYTES);
-      sealFrame(twice, at, payload.length, { salt, at, kind: FRAME_KIND.manifest, number }, crc);
+      sealFrame(twice, at, payload.length, { salt, at, kind: FRAME_KIND.manifest, number });
     }
     yield pieceCost;
     const file = this.#files[number % 2]!;

@@ -27,11 +27,9 @@ const MEMORY = 1;
 const AT = 2;
 /** Length of the value plus one, or 0: the key is deleted. */
 const LENGTH = 3;
-/** CRC-32 of a long value. */
-const CRC = 4;
+const KEY_LENGTH = 4;
 /** What the row adds to the count of rows, plus two, once it is known what was there before; else 0. */
 const COUNTED = 5;
-const KEY_LENGTH = 6;
 
 /** Rows of a prefix that were sorted, from the first row up to below `end`. */
 interface Sorted {
@@ -51,7 +49,7 @@ export class Memtable {
   readonly #keys: KeyWords;
   /** Holds the numbers of rows plus one. */
   readonly #index: RowIndex = new RowIndex();
-  readonly #rows: PackedRows = new PackedRows(6);
+  readonly #rows: PackedRows = new PackedRows(5);
   readonly #memories: LogMemory[] = [];
   readonly #sorted: Map<number, Sorted> = new Map();
 
@@ -111,11 +109,6 @@ export class Memtable {
     return this.#memories[this.#rows.get(row, MEMORY)]!.base + this.#rows.get(row, AT);
   }
 
-  /** CRC-32 of a long value. */
-  crcOf(row: number): number {
-    return this.#rows.get(row, CRC);
-  }
-
   isCounted(row: number): boolean {
     return this.#rows.get(row, COUNTED) !== 0;
   }
@@ -124,12 +117,11 @@ export class Memtable {
    * @param at where the value lies in the memory
    * @param length of the value, or -1: the key is deleted
    */
-  put(key: ByteString, memory: LogMemory, at: number, length: number, crc: number): void {
+  put(key: ByteString, memory: LogMemory, at: number, length: number): void {
     const rows = this.#rows;
     let row = this.find(key);
     if (row === undefined) {
       row = rows.add(prefixOf(key));
-      rows.set(row, KEY_LENGTH, key.length);
       this.#index.insert(this.#keys.hashOf(key), row + 1);
       this.uncounted++;
     } else {
@@ -141,7 +133,7 @@ export class Memtable {
       }
     }
     if (this.#memories.at(-1) !== memory) this.#memories.push(memory);
-    rows.fill(row, this.#memories.length - 1, at, length + 1, crc);
+    rows.fill(row, this.#memories.length - 1, at, length + 1, key.length);
   }
 
   /** It is known now what a row adds to the count. */

@@ -10,9 +10,9 @@
 
 import { nextCursor } from './cursor.ts';
 import type { Job } from './job.ts';
-import { Run } from './run.ts';
+import type { JobContext } from './job-context.ts';
+import type { TreeInfo } from './manifest.ts';
 import { TableWriter } from './table-writer.ts';
-import type { Tree } from './tree.ts';
 
 export interface MergeWindow {
   readonly first: number;
@@ -22,9 +22,10 @@ export interface MergeWindow {
 const rowsEach = 64;
 
 /** Makes the next table of a merge. */
-export function* merge(tree: Tree, { first, count }: MergeWindow, tableBytes: number): Job {
-  const { runs } = tree.state;
-  const inputs = runs.slice(first, first + count);
+export function* merge(context: JobContext, { first, count }: MergeWindow): Job<TreeInfo> {
+  const { tree, files, tableBytes } = context;
+  const { runs } = tree;
+  const inputs = yield* context.tables.open(runs.slice(first, first + count));
   const behind = first + count;
   const { from } = inputs[0]!;
   const isBegun = from !== '';
@@ -37,7 +38,7 @@ export function* merge(tree: Tree, { first, count }: MergeWindow, tableBytes: nu
   while (next !== undefined && (writer === undefined || writer.bytes < tableBytes)) {
     // Where nothing older is, nothing has to be hidden.
     if (!next.row.isDeleted || older.length > 0) {
-      writer ??= new TableWriter(tree);
+      writer ??= new TableWriter(files);
       writer.copy(next.key!, next.row);
     }
     next.next();
@@ -46,11 +47,9 @@ export function* merge(tree: Tree, { first, count }: MergeWindow, tableBytes: nu
     yield rowsEach;
     if (writer !== undefined) yield* writer.drain();
   }
-  const merged = new Run(writer === undefined ? tables : [...tables, yield* writer.finish()]);
+  const merged = writer === undefined ? tables : [...tables, yield* writer.finish()];
   const key = next?.key;
-  const left = key === undefined ? [] : inputs.map((run) => run.after(key));
-  yield* tree.install({
-    ...tree.state,
-    runs: [...runs.slice(0, first), ...left, ...(merged.tables.length > 0 ? [merged] : []), ...older],
-  });
+  const left = key === undefined ? [] : inputs.map((run) => run.after(key).info);
+  const made = merged.length > 0 ? [{ from: '', tables: merged }] : [];
+  return { ...tree, runs: [...runs.slice(0, first), ...left, ...made, ...older] };
 }

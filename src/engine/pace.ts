@@ -1,25 +1,35 @@
 /**
- * How fast the work beside the requests is done: as fast as is written, and the faster the less room there is. So writes are slowed a
- * little and steadily, where they would else be stopped for as long as a whole job takes.
+ * How fast writes go beside the worker: as they come while there is room, and the less room there is, the more work must be done for
+ * each. So writes are slowed a little and steadily, where they would else be stopped for as long as a whole job takes.
  *
- * Each row that is written owes some work. Each turn does as much of it as is bearable; while more is owed than a few turns can
- * do, writes wait.
+ * Each row that is written owes some work, and the worker's reports pay for it. While too much is owed, writes wait.
  */
 
-/** Cost of the work done on a turn: at least, and at most. */
-const turnMin = 200;
-const turnMax = 1000;
-/** Writes wait while more is owed: so there is a turn of the event loop now and then, however fast they come. */
-const owedMax = 2 * turnMax;
-const owedLimit = 20 * turnMax;
-/** Cost owed for a row, and for each KiB: for each log that waits to be flushed, and with the one being written. */
+/** Cost of a row, and of each KiB. */
 const rowCost = 12;
 const kibibyteCost = 8;
-/** So many times as much is owed where no room is left. */
-const fullFactor = 10;
+/** Writes wait when so much was written on a turn: so there is a turn of the event loop now and then, however fast they come. */
+const turnCostMax = 2000;
+/** What may be owed: a few reports of the worker, for its thread may have to wait for a core. */
+const owedMax = 10_000;
+/** So many times its cost is owed for a row where no room is left; an eighth of that where half is left. */
+const fullFactor = 24;
+/** And so many times for each log that waits beyond the usual ones. */
+const logFactor = 2;
+/** The log that is being written, and the one that is being flushed. */
+const logsUsual = 2;
 
 export class Pace {
+  readonly #owedMax: number;
   #owed = 0;
+  #turnCost = 0;
+  /** The worker has something to do, and does not wait for the disk. */
+  #isAtWork = false;
+
+  constructor(logBytes: number) {
+    // Room is counted in logs, so short ones allow for less.
+    this.#owedMax = Math.min(owedMax, (logBytes / 1024) * kibibyteCost);
+  }
 
   /**
    * Something was written.
@@ -27,23 +37,27 @@ export class Pace {
    * @param fullness of the room between where cleaning begins, 0, and where writes must wait, 1
    */
   written(rows: number, bytes: number, logs: number, fullness: number): void {
-    const factor = logs + fullFactor * Math.min(1.5, Math.max(0, fullness));
-    const owed = factor * (rows * rowCost + (bytes / 1024) * kibibyteCost);
-    this.#owed = Math.min(owedLimit, this.#owed + owed);
+    const cost = rows * rowCost + (bytes / 1024) * kibibyteCost;
+    const taken = Math.min(1, Math.max(0, fullness));
+    const factor = logFactor * Math.max(0, logs - logsUsual) + fullFactor * taken ** 3;
+    // The main thread needs turns too, to put the worker's results in force.
+    this.#turnCost += (1 + factor) * cost;
+    if (this.#isAtWork) this.#owed = Math.min(4 * this.#owedMax, this.#owed + factor * cost);
   }
 
-  /** Writes wait for work. */
+  /** Writes wait for the worker, or for the next turn. */
   get isBehind(): boolean {
-    return this.#owed > owedMax;
+    return this.#owed > this.#owedMax || this.#turnCost > turnCostMax;
   }
 
-  /** The cost of work to do on this turn. @param isStopped writes wait for the end of a job */
-  turn(isStopped: boolean): number {
-    return isStopped ? turnMax : Math.min(turnMax, turnMin + this.#owed);
+  /** A turn has begun. */
+  turn(): void {
+    this.#turnCost = 0;
   }
 
-  /** So much of the work was done; infinite if there is nothing more to do, or nothing but to wait for the disk. */
-  done(cost: number): void {
-    this.#owed = Math.max(0, this.#owed - cost);
+  /** The worker has done so much. @param hasMore false if it has nothing more to do, or nothing but to wait for the disk */
+  done(cost: number, hasMore: boolean): void {
+    this.#isAtWork = hasMore;
+    this.#owed = hasMore ? Math.max(0, this.#owed - cost) : 0;
   }
 }

@@ -10,8 +10,9 @@
 
 import type { MergeWindow } from './merge.ts';
 import type { Run } from './run.ts';
-import type { TreeState } from './tree.ts';
+import type { Tree, TreeState } from './tree.ts';
 import type { ValueFile } from './value-file.ts';
+import type { Work } from './worker-port.ts';
 
 /** What counts of a run when it is said which are merged. */
 export type MergeRun = Pick<Run, 'bytes' | 'from'>;
@@ -26,7 +27,7 @@ const victimsMax = 16;
 const victimShareMax = 4;
 
 /** The newest runs of which a part is merged already. */
-export function mergeBegun(runs: readonly MergeRun[]): MergeWindow | undefined {
+function mergeBegun(runs: readonly MergeRun[]): MergeWindow | undefined {
   const first = runs.findIndex(({ from }) => from !== '');
   if (first < 0) return undefined;
   let count = 1;
@@ -63,8 +64,22 @@ export function spaceTargets(liveBytes: number, logBytes: number): { clean: numb
  */
 export const largeLogs = 8;
 
+/** What frees most space: cleaning, or a merge if it is key tables in which most is dead. */
+export function nextCleaning(tree: Tree, logBytes: number): Work | undefined {
+  const { state } = tree;
+  const deadInTables = tree.tableBytes - state.liveTableBytes;
+  let deadValues = 0;
+  for (const file of state.valueFiles.values()) deadValues += file.deadBytes;
+  if (deadInTables > deadValues) {
+    const window = mergeBegun(state.runs) ?? { first: 0, count: state.runs.length };
+    return state.runs.length > 1 ? { kind: 'merge', window } : undefined;
+  }
+  const victims = victimsOf(state, tree.damagedFiles, logBytes).map(({ info }) => info);
+  return victims.length > 0 ? { kind: 'clean', victims } : undefined;
+}
+
 /** The files to clean together: those with the most to gain, up to as many as fill a file again. */
-export function victimsOf(
+function victimsOf(
   { valueFiles }: TreeState,
   excluded: ReadonlySet<number>,
   bytesMax: number,

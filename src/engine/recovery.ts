@@ -6,23 +6,15 @@
  */
 
 import { byteString } from '../base/bytes.ts';
-import { crc32 } from '../base/crc32.ts';
 import { CodedError } from '../base/errors.ts';
 import { KeyWords } from '../base/key-words.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import type { Random } from '../ports/random.ts';
 import { DurableNumber } from './durable-number.ts';
-import { type FileType, fileName, parseFileName } from './file-output.ts';
+import { type FileType, fileName, fileNumberFrom, parseFileName } from './file-output.ts';
 import { FRAME_HEAD_BYTES, FRAME_KIND, FrameWalk, PIECE_BYTES_MIN, readPart, saltOf } from './frame.ts';
 import type { Job } from './job.ts';
-import {
-  LOG_BEGIN,
-  type LogEnd,
-  type LogHead,
-  readLogHead,
-  readLogRows,
-  VALUE_BYTES_BESIDE,
-} from './log-format.ts';
+import { LOG_BEGIN, type LogEnd, type LogHead, readLogHead, readLogRows } from './log-format.ts';
 import { ManifestFiles } from './manifest.ts';
 import { Memtable } from './memtable.ts';
 import { Tree, type TreeOptions, type TreeState } from './tree.ts';
@@ -196,8 +188,7 @@ function readLog(
     const bytes = frame.payload.slice();
     const memory = { bytes, base: frame.at + FRAME_HEAD_BYTES };
     readLogRows(bytes, (keyAt, at, length) => {
-      const crc = length > VALUE_BYTES_BESIDE ? crc32(bytes.subarray(at, at + length)) : 0;
-      memtable.put(byteString(bytes, keyAt, at), memory, at, length, crc);
+      memtable.put(byteString(bytes, keyAt, at), memory, at, length);
     });
   }
   return { memtable, end, first, isMissing };
@@ -208,6 +199,7 @@ export interface StoreOpened extends LogsRead {
   readonly keys: KeyWords;
   readonly tree: Tree;
   readonly durable: DurableNumber;
+  /** Gives the number for a new log. */
   readonly fileNumber: () => number;
   /** The number of the last commit there ever was. */
   readonly commit: number;
@@ -221,14 +213,15 @@ export interface StoreOpened extends LogsRead {
 export function openStore(
   disk: Disk,
   random: Random,
-  options: Pick<TreeOptions, 'compression' | 'cacheBytes' | 'largeBytes' | 'onLoss'>,
+  options: Pick<TreeOptions, 'compression' | 'cacheBytes' | 'onLoss'>,
 ): StoreOpened {
   const found = new FoundFiles(disk, random);
   const { manifests, durable, store } = found;
   const losses: string[] = [];
-  let nextNumber = found.nextNumber;
-  const fileNumber = (): number => nextNumber++;
-  const tree = new Tree({ ...options, disk, store, manifests, fileNumber }, manifests.found, losses);
+  // The log that was flushed last may be gone, and a new one must come after it.
+  const fileNumberLeast = Math.max(found.nextNumber, (manifests.found?.logFlushed ?? 0) + 1);
+  let logNumber = fileNumberFrom(fileNumberLeast, 'log') - 2;
+  const tree = new Tree({ ...options, disk, store, manifests, fileNumberLeast }, manifests.found, losses);
   const flushed = { log: tree.state.logFlushed, bytes: 0, commit: tree.state.commitFlushed };
   const keys = new KeyWords(random.u32(), random.u32());
   const read = readLogs(disk, store, keys, found.logs, flushed, losses);
@@ -249,7 +242,10 @@ export function openStore(
     keys,
     tree,
     durable,
-    fileNumber,
+    fileNumber: () => {
+      logNumber += 2;
+      return logNumber;
+    },
     commit: Math.max(commit, promised),
     tidy: () => found.tidy(tree.state, read.logs),
     isLossNew: losses.length > 0,

@@ -1,21 +1,21 @@
 /** Writes a run: rows in key order, to as many key tables as it takes. */
 
 import type { ByteString } from '../base/bytes.ts';
+import type { FileMaker } from './file-output.ts';
 import type { Job } from './job.ts';
-import type { Table } from './table.ts';
+import type { TableInfo } from './table.ts';
 import type { ValuePlace } from './table-row.ts';
 import { TableWriter } from './table-writer.ts';
-import type { Tree } from './tree.ts';
 
 export class RunWriter {
-  readonly #tree: Tree;
+  readonly #files: FileMaker;
   readonly #tableBytes: number;
-  readonly #tables: Table[] = [];
+  readonly #tables: TableInfo[] = [];
   #writer: TableWriter | undefined;
 
   /** @param tableBytes a table that is longer is followed by a new one */
-  constructor(tree: Tree, tableBytes: number) {
-    this.#tree = tree;
+  constructor(files: FileMaker, tableBytes: number) {
+    this.#files = files;
     this.#tableBytes = tableBytes;
   }
 
@@ -26,7 +26,7 @@ export class RunWriter {
     place: ValuePlace | undefined,
     counted: number,
   ): number {
-    this.#writer ??= new TableWriter(this.#tree);
+    this.#writer ??= new TableWriter(this.#files);
     return this.#writer.add(key, value, place, counted);
   }
 
@@ -38,7 +38,7 @@ export class RunWriter {
   }
 
   /** Ends the run, and makes the content of its tables durable. */
-  *finish(): Job<readonly Table[]> {
+  *finish(): Job<readonly TableInfo[]> {
     yield* this.#endTable();
     return this.#tables;
   }

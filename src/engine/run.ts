@@ -4,7 +4,9 @@
  */
 
 import type { ByteString } from '../base/bytes.ts';
+import { murmur3 } from '../base/murmur3.ts';
 import type { Cursor, Direction } from './cursor.ts';
+import type { RunInfo } from './manifest.ts';
 import { countUpTo } from './ordered-keys.ts';
 import { PassingBlock } from './passing-block.ts';
 import type { Table } from './table.ts';
@@ -23,6 +25,10 @@ export class Run {
 
   get bytes(): number {
     return this.tables.reduce((sum, { info }) => sum + info.bytes, 0);
+  }
+
+  get info(): RunInfo {
+    return { from: this.from, tables: this.tables.map(({ info }) => info) };
   }
 
   find(key: ByteString, hash: number, passing?: PassingBlock): TableRow | undefined {
@@ -46,6 +52,22 @@ export class Run {
   cursor(from: ByteString, direction: Direction, isPassing = false): RunCursor {
     return new RunCursor(this, from, direction, isPassing);
   }
+}
+
+/**
+ * Finds the newest row of a key, for who asks for many keys in order. A row is good until the next question.
+ * @param runs newest first
+ */
+export function finderOf(runs: readonly Run[], store: number): (key: ByteString) => TableRow | undefined {
+  const blocks = runs.map(() => new PassingBlock());
+  return (key) => {
+    const hash = murmur3(key, store);
+    for (let i = 0; i < runs.length; i++) {
+      const row = runs[i]!.find(key, hash, blocks[i]);
+      if (row !== undefined) return row;
+    }
+    return undefined;
+  };
 }
 
 export class RunCursor implements Cursor {

@@ -2,7 +2,7 @@
  * The storage engine: a log-structured tree of keys behind the storage port. `docs/design/engine.md` tells how it works.
  *
  * A write goes to the commit log and to a table in memory. When the log is full, its rows are flushed to the tree; runs of the tree
- * are merged, and files with many dead values are cleaned. That is done in small pieces on later turns, the more the more is written.
+ * are merged, and files with many dead values are cleaned. The worker does that, and writes are slowed when it falls behind.
  */
 
 import { assert } from '../base/assert.ts';
@@ -22,22 +22,23 @@ import type {
   StorageFigures,
   StorageWrite,
 } from '../ports/storage.ts';
-import { clean } from './clean.ts';
 import { CommitLog } from './commit-log.ts';
 import type { Direction } from './cursor.ts';
-import { flush, type IsCounted } from './flush.ts';
+import { Dispatcher } from './dispatcher.ts';
+import type { IsCounted } from './flush.ts';
 import { type Job, JobRunner } from './job.ts';
 import { LOG_ROW_BYTES, type LogEnd } from './log-format.ts';
 import { type LogMemory, Memtable } from './memtable.ts';
-import { merge } from './merge.ts';
 import { Pace } from './pace.ts';
-import { largeLogs, mergeBegun, nextMerge, runsMax, spaceTargets, victimsOf } from './policy.ts';
+import { largeLogs, nextCleaning, nextMerge, runsMax, spaceTargets } from './policy.ts';
 import { readEntries } from './reader.ts';
 import { type LogInMemory, openStore } from './recovery.ts';
 import { RowCache } from './row-cache.ts';
 import { countRows, settleCounts } from './row-count.ts';
 import type { Tree } from './tree.ts';
 import type { Compression } from './value-file.ts';
+import { LocalWorker } from './worker.ts';
+import type { JobWorker, Work } from './worker-port.ts';
 
 const mebibyte = 1024 * 1024;
 
@@ -63,6 +64,8 @@ export interface EngineOptions {
   readonly queueBytesMax?: number;
   /** Which rows `countRows` counts; all if left out. */
   readonly isCounted?: IsCounted;
+  /** Who flushes, merges and cleans, on the same files and counting the same rows. If left out, this thread does, on later turns. */
+  readonly worker?: JobWorker;
   /** The engine failed for good, and says why. */
   readonly onFail?: (failure: string) => void;
 }
@@ -73,6 +76,8 @@ type Done = (error?: CodedError) => void;
 const spaceKey: ByteString = '\xff\x00space';
 /** Logs in memory, with the one being written, beyond which writes wait for flushes. */
 const logsMax = 4;
+/** Cost of the work that this thread does on a turn. */
+const turnCost = 200;
 
 export class EngineStorage implements Storage {
   /** The library that did this before gave the name by which configurations and INFO know it. */
@@ -88,6 +93,7 @@ export class EngineStorage implements Storage {
   readonly #tree: Tree;
   readonly #log: CommitLog;
   readonly #jobs: JobRunner;
+  readonly #dispatcher: Dispatcher;
   /** Rows read from the tree lately. */
   readonly #rows: RowCache;
   readonly #keys: KeyWords;
@@ -110,7 +116,7 @@ export class EngineStorage implements Storage {
   #isFullTold = false;
   /** The manifest does not know yet what is lost, or that it was noted. */
   #isNoteDue = false;
-  readonly #pace: Pace = new Pace();
+  readonly #pace: Pace;
   /** Rows written since the last tick. */
   #rowsOfTick = 0;
   #isQuiet = false;
@@ -131,6 +137,7 @@ export class EngineStorage implements Storage {
     this.#events = options.log;
     this.#onFail = options.onFail ?? (() => {});
     this.#logBytes = options.logBytes ?? 32 * mebibyte;
+    this.#pace = new Pace(this.#logBytes);
     this.#queueBytesMax = options.queueBytesMax ?? 64 * mebibyte;
     this.#isCounted = options.isCounted ?? (() => true);
     this.#jobs = new JobRunner(
@@ -142,13 +149,19 @@ export class EngineStorage implements Storage {
     const found = openStore(disk, options.random, {
       compression: options.compression,
       cacheBytes: blockCacheBytes,
-      largeBytes: options.largeBytes ?? largeLogs * this.#logBytes,
       onLoss: () => this.#lossFound(),
     });
     this.#keys = found.keys;
     this.#rows = new RowCache(rowCacheBytes, found.keys);
     this.#tree = found.tree;
     this.#tidy = found.tidy;
+    this.#dispatcher = new Dispatcher({
+      tree: found.tree,
+      worker: options.worker ?? new LocalWorker({ ...options, isCounted: this.#isCounted }),
+      tableBytes: this.#logBytes / 4,
+      largeBytes: options.largeBytes ?? largeLogs * this.#logBytes,
+      onProgress: (cost, hasMore) => this.#workDone(cost, hasMore),
+    });
     this.#logs = [...found.logs].reverse();
     this.#log = new CommitLog({
       disk,
@@ -159,7 +172,7 @@ export class EngineStorage implements Storage {
       commit: found.commit,
       fileNumber: found.fileNumber,
       onLog: (number, file, before) => this.#logBegun(number, file, before),
-      onRows: (rows, crcs, memory, at) => this.#apply(rows, crcs, memory, at),
+      onRows: (rows, memory, at) => this.#apply(rows, memory, at),
       onFail: (error) => this.#fail(error),
       soon: options.soon,
     });
@@ -295,7 +308,7 @@ export class EngineStorage implements Storage {
         gets: this.#gets,
         getsFromFiles: this.#getsFromFiles,
         bytesTaken: this.#log.bytesTaken,
-        bytesWritten: this.#log.bytesWritten + this.#tree.bytesWritten,
+        bytesWritten: this.#log.bytesWritten + this.#dispatcher.bytesWritten,
         stalls: this.#stalls,
       },
     };
@@ -311,6 +324,7 @@ export class EngineStorage implements Storage {
 
   #endWriting(): void {
     this.#jobs.stop();
+    this.#dispatcher.stop();
     this.#log.isHeld = false;
     this.#log.write([], 'always', (error) => this.#closeFiles(error));
   }
@@ -321,7 +335,7 @@ export class EngineStorage implements Storage {
     this.#log.close();
     this.#tree.close();
     for (const { file } of this.#logs) file.close();
-    this.#onClosed(error);
+    this.#dispatcher.whenStopped(() => this.#onClosed(error));
   }
 
   // ---- writing ----
@@ -335,14 +349,13 @@ export class EngineStorage implements Storage {
   }
 
   /** Shows rows that are in the log now. */
-  #apply(rows: readonly StorageWrite[], crcs: readonly number[], memory: LogMemory, start: number): void {
+  #apply(rows: readonly StorageWrite[], memory: LogMemory, start: number): void {
     const { memtable } = this.#current!;
     let at = start;
-    for (let i = 0; i < rows.length; i++) {
-      const { key, value } = rows[i]!;
+    for (const { key, value } of rows) {
       this.#rows.delete(key);
       at += LOG_ROW_BYTES + key.length;
-      memtable.put(key, memory, at, value?.length ?? -1, crcs[i]!);
+      memtable.put(key, memory, at, value?.length ?? -1);
       at += value?.length ?? 0;
     }
     this.#rowsOfTick += rows.length;
@@ -367,7 +380,7 @@ export class EngineStorage implements Storage {
   /** How much of the room is taken between where cleaning begins, 0, and where writes are stopped, 1. */
   #fullness(): number {
     const { clean: from, wait: to } = spaceTargets(this.#tree.state.liveBytes, this.#logBytes);
-    return (this.#bytesDisk() - from) / (to - from);
+    return (this.#bytesDisk() - this.#tree.bytesTwice - from) / (to - from);
   }
 
   #fail(error: CodedError): void {
@@ -380,6 +393,7 @@ export class EngineStorage implements Storage {
     );
     this.#events.write('alarm', 'storage-failed', { error: error.message });
     this.#jobs.stop();
+    this.#dispatcher.stop();
     this.#log.fail(this.#failure);
     this.#onFail(error.message);
   }
@@ -416,30 +430,34 @@ export class EngineStorage implements Storage {
       this.#isFirstTurn = false;
       if (this.#failure !== undefined) return;
       this.#tellLoss();
-      const { cost, hasMore } = this.#jobs.step(this.#pace.turn(this.#isStopped));
-      this.#pace.done(hasMore ? cost : Number.POSITIVE_INFINITY);
-      if (hasMore) this.#wake();
+      this.#pace.turn();
+      if (this.#jobs.step(turnCost).hasMore) this.#wake();
       if (!this.#isOpening && this.#log.isHeld) this.#hold();
     });
   }
 
+  #workDone(cost: number, hasMore: boolean): void {
+    this.#pace.done(cost, hasMore);
+    if (this.#log.isHeld) this.#hold();
+  }
+
   #nextJob(): Job | undefined {
     if (this.#isClosing && !this.#isOpening) return undefined;
-    if (this.#tree.hasUnfinished) return this.#tree.discard();
+    if (this.#dispatcher.hasUnfinished) return this.#dispatcher.discard();
     if (this.#isWithoutSpace) return undefined;
     this.#hold();
     if (this.#isOpening) return this.#endOpening();
     if (this.#isNoteDue) {
       this.#isNoteDue = false;
-      return this.#tree.install(this.#tree.state);
+      return this.#tree.install(this.#tree.info);
     }
     const oldest = this.#logs.at(-1);
     if (oldest !== undefined && oldest !== this.#current) return this.#flush(oldest);
     const { runs } = this.#tree.state;
-    const job = runs.length > runsMax ? undefined : this.#cleaning();
-    if (job !== undefined) return job;
+    const work = runs.length > runsMax ? undefined : this.#cleaning();
+    if (work !== undefined) return this.#dispatcher.run(work);
     const window = nextMerge(runs);
-    if (window !== undefined) return merge(this.#tree, window, this.#tableBytes);
+    if (window !== undefined) return this.#dispatcher.run({ kind: 'merge', window });
     const isUncounted = this.#logs.some(({ memtable }) => memtable.uncounted > 0);
     if (!this.#isQuiet || !isUncounted) return undefined;
     return settleCounts(this.#memtables(), this.#tree, this.#isCounted);
@@ -454,30 +472,16 @@ export class EngineStorage implements Storage {
 
   *#flush(log: LogInMemory): Job {
     yield this.#log.durable(log.end.commit);
-    const input = {
-      ...log,
-      isCounted: this.#isCounted,
-      done: () => {
-        this.#logs = this.#logs.filter((each) => each !== log);
-      },
-    };
-    yield* flush(this.#tree, input, this.#tableBytes);
+    yield* this.#dispatcher.flush(log, () => {
+      this.#logs = this.#logs.filter((each) => each !== log);
+      log.file.close();
+    });
   }
 
   /** What frees most space, if there is less than there should be. */
-  #cleaning(): Job | undefined {
-    const tree = this.#tree;
-    const { state } = tree;
-    if (this.#bytesDisk() <= spaceTargets(state.liveBytes, this.#logBytes).clean) return undefined;
-    const deadInTables = tree.tableBytes - state.liveTableBytes;
-    let deadValues = 0;
-    for (const file of state.valueFiles.values()) deadValues += file.deadBytes;
-    if (deadInTables > deadValues) {
-      const all = mergeBegun(state.runs) ?? { first: 0, count: state.runs.length };
-      return state.runs.length > 1 ? merge(tree, all, this.#tableBytes) : undefined;
-    }
-    const victims = victimsOf(state, tree.damagedFiles, this.#logBytes);
-    return victims.length > 0 ? clean(tree, victims, this.#tableBytes) : undefined;
+  #cleaning(): Work | undefined {
+    const isDue = this.#bytesDisk() > spaceTargets(this.#tree.state.liveBytes, this.#logBytes).clean;
+    return isDue ? nextCleaning(this.#tree, this.#logBytes) : undefined;
   }
 
   /** A job ended with an error: without space it is tried again later. */
@@ -489,10 +493,6 @@ export class EngineStorage implements Storage {
     }
     this.#isWithoutSpace = true;
     this.#hold();
-  }
-
-  get #tableBytes(): number {
-    return this.#logBytes / 4;
   }
 
   #memtables(): Memtable[] {

@@ -2,27 +2,27 @@
 
 import { type ByteString, ByteWriter } from '../base/bytes.ts';
 import { murmur3 } from '../base/murmur3.ts';
-import { FileOutput } from './file-output.ts';
+import { type FileMaker, FileOutput } from './file-output.ts';
 import { emptyFilter, fillFilter } from './filter.ts';
 import { FRAME_KIND } from './frame.ts';
 import type { Job } from './job.ts';
-import { type BlockIndex, Table, type TableHost } from './table.ts';
+import type { BlockIndex, TableInfo } from './table.ts';
 import { TABLE_BLOCK_BYTES, type TableRow, type ValuePlace, writeRow } from './table-row.ts';
 
 /** Put in the filter in one piece of work. */
 const hashesEach = 4000;
 
 export class TableWriter {
-  readonly #host: TableHost;
+  readonly #store: number;
   readonly #output: FileOutput;
   readonly #block = new ByteWriter(2 * TABLE_BLOCK_BYTES);
   readonly #starts: number[] = [];
   readonly #index: BlockIndex = { firsts: [], ats: [], bytes: [] };
   readonly #hashes: number[] = [];
 
-  constructor(host: TableHost) {
-    this.#host = host;
-    this.#output = new FileOutput(host, 'keys');
+  constructor(files: FileMaker) {
+    this.#store = files.store;
+    this.#output = new FileOutput(files, 'keys');
   }
 
   get rowCount(): number {
@@ -65,7 +65,7 @@ export class TableWriter {
   }
 
   /** Ends the table and makes its content durable; its name is not yet. */
-  *finish(): Job<Table> {
+  *finish(): Job<TableInfo> {
     this.#endBlock();
     const output = this.#output;
     const indexAt = output.size;
@@ -86,14 +86,13 @@ export class TableWriter {
     output.add(FRAME_KIND.filter, 0, filter);
     yield 50;
     yield* output.finish();
-    const info = { number: output.number, bytes: output.size, indexAt };
-    return new Table(this.#host, info, output.file, this.#index, filter);
+    return { number: output.number, bytes: output.size, indexAt };
   }
 
   #begin(key: ByteString): void {
     if (this.#block.length >= TABLE_BLOCK_BYTES) this.#endBlock();
     if (this.#block.length === 0) this.#index.firsts.push(key);
-    this.#hashes.push(murmur3(key, this.#host.store));
+    this.#hashes.push(murmur3(key, this.#store));
   }
 
   #end(start: number): number {

@@ -8,7 +8,7 @@ import { ByteReader, type ByteString, byteString } from '../base/bytes.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import { type Cache, cacheBaseOfFile } from './cache.ts';
-import { type FileMaker, fileName } from './file-output.ts';
+import { fileName } from './file-output.ts';
 import { filterOf, mayHold } from './filter.ts';
 import { FRAME_KIND, FrameWalk, readFrame, saltOf } from './frame.ts';
 import { countUpTo } from './ordered-keys.ts';
@@ -23,14 +23,22 @@ export interface TableInfo {
   readonly indexAt: number;
 }
 
+/** The number of a table, and the place of a block in it. */
+export type DamagedBlock = readonly [number, number];
+
 /** What tables need of the store they belong to. */
-export interface TableHost extends FileMaker {
+export interface TableHost {
+  readonly store: number;
   /** Blocks read lately, by table and place. */
   readonly blocks: Cache<number, Uint8Array>;
   /** Reads of files for rows. */
   fileReads: number;
-  /** Somebody looked for rows in a damaged block; `isNews`: it is found to be damaged only now. */
-  damageMet(table: Table, isNews: boolean): void;
+  /**
+   * Somebody looked for rows in a damaged block.
+   * @param at its place; undefined if it was missed when the index was made anew
+   * @param isNews it is found to be damaged only now
+   */
+  damageMet(table: Table, at: number | undefined, isNews: boolean): void;
 }
 
 /** The blocks of a table: the first key of each, where it lies, how long it is. */
@@ -45,6 +53,8 @@ export class Table {
   readonly file: DiskFile;
   /** Places of the blocks that are damaged. */
   readonly damaged: Set<number> = new Set();
+  /** Its index was made anew, and blocks were missed. */
+  hasGaps = false;
   readonly #host: TableHost;
   readonly #salt: number;
   readonly #blocks: BlockIndex;
@@ -73,7 +83,7 @@ export class Table {
     }
     const found = indexAnew(file, host.store, info);
     const table = new Table(host, info, file, found.blocks, found.filter);
-    if (found.isDamaged) host.damageMet(table, true);
+    if (found.isDamaged) table.damageMet(undefined);
     return table;
   }
 
@@ -109,22 +119,28 @@ export class Table {
   block(index: number, passing?: PassingBlock): Uint8Array {
     const at = this.#blocks.ats[index]!;
     const name = this.#cacheBase + index;
+    // Also if it is still in memory: the worker did not see its rows, and the accounts are made without them.
+    if (this.damaged.has(at)) return this.damageMet(at);
     const kept = this.#host.blocks.get(name);
     if (kept !== undefined) return kept;
     if (passing?.name === name) return passing.block;
     this.#host.fileReads++;
-    const isKnown = this.damaged.has(at);
     const bytes = this.#blocks.bytes[index]!;
     const into = passing?.takes(name) === true ? passing : undefined;
-    const frame = isKnown ? undefined : readFrame(this.file, at, bytes, this.#salt, into?.memory(bytes));
-    if (frame?.kind !== FRAME_KIND.block) {
-      this.damaged.add(at);
-      this.#host.damageMet(this, !isKnown);
-      return BLOCK_EMPTY;
-    }
+    const frame = readFrame(this.file, at, bytes, this.#salt, into?.memory(bytes));
+    if (frame?.kind !== FRAME_KIND.block) return this.damageMet(at);
     if (into === undefined) this.#host.blocks.put(name, frame.payload, frame.payload.length);
     else into.hold(name, frame.payload);
     return frame.payload;
+  }
+
+  /** Notes that a block is damaged, and tells the host; see `TableHost`. @returns what is left of it */
+  damageMet(at: number | undefined): Uint8Array {
+    const isKnown = at === undefined ? this.hasGaps : this.damaged.has(at);
+    if (at === undefined) this.hasGaps = true;
+    else this.damaged.add(at);
+    this.#host.damageMet(this, at, !isKnown);
+    return BLOCK_EMPTY;
   }
 
   /** The block in which `key` is, if it is here. */

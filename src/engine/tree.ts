@@ -2,21 +2,28 @@
  * The tree: runs of key tables, newest first, and the files that hold the larger values. A reader takes the first row it finds.
  *
  * A state of the tree never changes; jobs make the next one, which takes effect at once when its manifest is durable. Then files
- * that are in it no more are removed.
+ * that are in it no more are removed. Only the main thread does that: the worker reads files, and makes new ones.
  */
 
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
-import type { Disk, DiskFile } from '../ports/disk.ts';
+import type { Disk } from '../ports/disk.ts';
 import { Cache } from './cache.ts';
-import { type FileType, fileName } from './file-output.ts';
+import { fileName, parseFileName } from './file-output.ts';
 import type { Job } from './job.ts';
-import type { Manifest, ManifestFiles } from './manifest.ts';
+import {
+  type Manifest,
+  type ManifestFiles,
+  type TreeInfo,
+  type ValueFileInfo,
+  valueFileName,
+} from './manifest.ts';
+import { OpenTables, runOf } from './open-tables.ts';
 import { PassingBlock } from './passing-block.ts';
 import { PrefixCounts } from './prefix.ts';
-import { Run } from './run.ts';
-import { Table, type TableHost } from './table.ts';
+import type { Run } from './run.ts';
+import type { Table, TableHost } from './table.ts';
 import { TABLE_BLOCK_BYTES, type TableRow } from './table-row.ts';
 import { type Compression, ValueFile } from './value-file.ts';
 
@@ -31,47 +38,18 @@ export interface TreeState {
   readonly counts: PrefixCounts;
 }
 
-/** Opens what the manifest names. Files that are gone are told as losses. */
-function openState(disk: Disk, host: TableHost, manifest: Manifest | undefined, losses: string[]): TreeState {
-  if (manifest === undefined) {
-    return {
-      logFlushed: 0,
-      commitFlushed: 0,
-      runs: [],
-      valueFiles: new Map(),
-      liveBytes: 0,
-      liveTableBytes: 0,
-      counts: new PrefixCounts(),
-    };
-  }
-  const opened = <T>(name: string, open: () => T): T[] => {
-    try {
-      return [open()];
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      losses.push(`${name} cannot be opened (${error.message})`);
-      return [];
-    }
-  };
-  const runs = manifest.runs.map(({ from, tables }) => {
-    const found = tables.flatMap((info) =>
-      opened(fileName('keys', info.number), () => Table.open(disk, host, info)),
-    );
-    // One whose blocks are all damaged has no place among the others.
-    return new Run(
-      found.filter((table) => table.blockCount > 0),
-      from,
-    );
-  });
-  for (const table of runs.flatMap((run) => run.tables)) {
-    for (const [number, at] of manifest.damaged) if (number === table.info.number) table.damaged.add(at);
-  }
-  const valueFiles = manifest.valueFiles.flatMap((info) => {
-    const name = fileName(info.isLog ? 'log' : 'cold', info.number);
-    return opened(name, () => new ValueFile(info, disk.open(name), host.store));
-  });
-  return { ...manifest, runs, valueFiles: new Map(valueFiles.map((file) => [file.info.number, file])) };
-}
+/** A state as plain data, but for counts that can be asked. */
+type CountedTree = TreeInfo & Pick<TreeState, 'counts'>;
+
+const treeEmpty: CountedTree = {
+  logFlushed: 0,
+  commitFlushed: 0,
+  runs: [],
+  valueFiles: [],
+  liveBytes: 0,
+  liveTableBytes: 0,
+  counts: new PrefixCounts(),
+};
 
 export interface TreeOptions {
   readonly disk: Disk;
@@ -79,9 +57,8 @@ export interface TreeOptions {
   readonly manifests: ManifestFiles;
   readonly compression: Compression;
   readonly cacheBytes: number;
-  /** With more live bytes it is a large store. */
-  readonly largeBytes: number;
-  readonly fileNumber: () => number;
+  /** No file has this number, or a greater one. */
+  readonly fileNumberLeast: number;
   /** Something is lost that was not known to be. */
   readonly onLoss: () => void;
 }
@@ -89,10 +66,11 @@ export interface TreeOptions {
 export class Tree implements TableHost {
   readonly store: number;
   readonly compression: Compression;
-  readonly largeBytes: number;
   readonly blocks: Cache<number, Uint8Array>;
   readonly #disk: Disk;
-  readonly #fileNumber: () => number;
+  readonly tables: OpenTables;
+  /** No file of a job has this number, or a greater one. */
+  fileNumberLeast: number;
   /** What was lost, in words, until the owner has taken note of it. */
   loss: string | undefined;
   /** Commits at the end of the logs that are known to be gone: the first and the last. */
@@ -110,14 +88,13 @@ export class Tree implements TableHost {
   readonly #keys: PassingBlock;
   readonly #values = new PassingBlock();
   state: TreeState;
-  bytesWritten = 0;
+  /** Bytes of the files that a job has made, and that are not in force yet. */
+  bytesMade = 0;
   /** Reads of files for rows. */
   fileReads = 0;
   #version: number;
   /** Value files in which something could not be read: they are not cleaned. */
   readonly damagedFiles: Set<number> = new Set();
-  /** Files that jobs made and that are not in force yet. */
-  readonly #made = new Map<string, DiskFile>();
   /** What the files of a state take: it is asked for with each write. */
   #measured: { readonly state: TreeState | undefined; readonly bytes: number } = {
     state: undefined,
@@ -125,6 +102,8 @@ export class Tree implements TableHost {
   };
   /** Bytes of files that no state needs and that are not removed yet. */
   #bytesLeaving = 0;
+  /** What the job made that they are leaving for. */
+  #bytesComing = 0;
   readonly #manifests: ManifestFiles;
   readonly #onLoss: () => void;
 
@@ -133,21 +112,57 @@ export class Tree implements TableHost {
     this.store = options.store;
     this.#disk = options.disk;
     this.compression = options.compression;
-    this.largeBytes = options.largeBytes;
     this.blocks = new Cache(options.cacheBytes, TABLE_BLOCK_BYTES);
     this.#keys = new PassingBlock(this.blocks);
-    this.#fileNumber = options.fileNumber;
+    this.tables = new OpenTables(options.disk, this);
+    this.fileNumberLeast = options.fileNumberLeast;
     this.#manifests = options.manifests;
     this.#onLoss = options.onLoss;
     this.#version = manifest?.version ?? 0;
     this.loss = manifest?.loss;
     this.gone = manifest?.gone ?? [0, 0];
     this.areCountsDoubtful = manifest?.areCountsDoubtful ?? false;
-    this.state = openState(options.disk, this, manifest, losses);
+    this.state = this.#opened(manifest ?? treeEmpty, losses);
+    this.tables.markDamaged(manifest?.damaged ?? []);
     if (losses.length > 0) this.areCountsDoubtful = true;
   }
 
-  damageMet({ info }: Table, isNews: boolean): void {
+  /** Files that are gone are told as losses. */
+  #opened(info: CountedTree, losses: string[]): TreeState {
+    const opened = <T>(name: string, open: () => T): T[] => {
+      try {
+        return [open()];
+      } catch (error) {
+        if (!(error instanceof CodedError)) throw error;
+        losses.push(`${name} cannot be opened (${error.message})`);
+        return [];
+      }
+    };
+    const runs = info.runs.map(({ from, tables }) =>
+      runOf(
+        tables.flatMap((table) => opened(fileName('keys', table.number), () => this.tables.get(table))),
+        from,
+      ),
+    );
+    this.tables.keepOnly(runs.map((run) => run.info));
+    const valueFiles = info.valueFiles.flatMap((file) =>
+      opened(valueFileName(file), () => this.#openValues(file)),
+    );
+    return stateOf(info, runs, valueFiles);
+  }
+
+  #openValues(info: ValueFileInfo): ValueFile {
+    return new ValueFile(info, this.#disk.open(valueFileName(info)), this.store);
+  }
+
+  /** The state as plain data. */
+  get info(): TreeInfo {
+    const { state } = this;
+    const valueFiles = [...state.valueFiles.values()].map(({ info }) => info);
+    return { ...state, runs: state.runs.map(({ info }) => info), valueFiles };
+  }
+
+  damageMet({ info }: Table, _at: number | undefined, isNews: boolean): void {
     if (isNews) {
       this.areCountsDoubtful = true;
       this.addLoss(`rows in key table ${info.number} are damaged`);
@@ -163,40 +178,14 @@ export class Tree implements TableHost {
     this.#onLoss();
   }
 
-  makeFile(type: FileType): { number: number; file: DiskFile } {
-    const number = this.#fileNumber();
-    const name = fileName(type, number);
-    const file = this.#disk.create(name);
-    this.#made.set(name, file);
-    return { number, file };
-  }
-
-  hashOf(key: ByteString): number {
-    return murmur3(key, this.store);
-  }
-
   /** The newest row of a key, which may say that it is deleted. It is good until the next question. */
   find(key: ByteString): TableRow | undefined {
-    const hash = this.hashOf(key);
+    const hash = murmur3(key, this.store);
     for (const run of this.state.runs) {
       const row = run.find(key, hash, this.#keys);
       if (row !== undefined) return row;
     }
     return undefined;
-  }
-
-  /** Finds rows as `find` does, for who asks for many keys in order. A row is good until the next question. */
-  finder(): (key: ByteString) => TableRow | undefined {
-    const { runs } = this.state;
-    const blocks = runs.map(() => new PassingBlock());
-    return (key) => {
-      const hash = this.hashOf(key);
-      for (let i = 0; i < runs.length; i++) {
-        const row = runs[i]!.find(key, hash, blocks[i]);
-        if (row !== undefined) return row;
-      }
-      return undefined;
-    };
   }
 
   /**
@@ -222,9 +211,12 @@ export class Tree implements TableHost {
       for (const { info } of state.valueFiles.values()) bytes += info.bytes;
       this.#measured = { state, bytes };
     }
-    let made = 0;
-    for (const file of this.#made.values()) made += file.size;
-    return this.#measured.bytes + made + this.#bytesLeaving;
+    return this.#measured.bytes + this.bytesMade + this.#bytesLeaving;
+  }
+
+  /** Of `bytesDisk`, what is there only while a job is under way: what it writes, until what that replaces is removed. */
+  get bytesTwice(): number {
+    return this.bytesMade + Math.min(this.#bytesComing, this.#bytesLeaving);
   }
 
   get tableBytes(): number {
@@ -241,86 +233,81 @@ export class Tree implements TableHost {
    * Puts the next state in force, durably. The files in it must be durable, their names need not.
    * @param inForce called at that moment
    */
-  *install(next: TreeState, inForce: () => void = () => {}): Job {
-    const valueFiles = this.areCountsDoubtful
-      ? next.valueFiles
-      : new Map([...next.valueFiles].filter(([, { info }]) => info.liveBytes > 0));
-    const state = { ...next, valueFiles };
+  *install(made: TreeInfo, inForce: () => void = () => {}): Job {
+    const valueFiles = made.valueFiles.filter((info) => this.areCountsDoubtful || info.liveBytes > 0);
+    const next = { ...made, valueFiles, counts: new PrefixCounts(made.counts) };
+    const files = new Map([...filesOf(this.info), ...filesOf(made)]);
+    for (const name of files.keys()) this.#numberTaken(name);
     yield (done) => this.#disk.syncNames(done);
+    const { store, loss, gone, areCountsDoubtful } = this;
     const version = this.#version + 1;
-    yield* this.#manifests.write(manifestOf(this, state, version));
+    const damaged = this.tables.damagedIn(next.runs);
+    yield* this.#manifests.write({ ...next, store, version, loss, gone, areCountsDoubtful, damaged });
     this.#version = version;
-    const before = this.state;
-    this.state = state;
-    this.#made.clear();
+    this.#putInForce(next, yield* this.tables.open(next.runs));
+    for (const [name] of filesOf(this.info)) files.delete(name);
+    for (const bytes of files.values()) this.#bytesLeaving += bytes;
     inForce();
-    yield* this.#removeUnused(before, next);
-  }
-
-  /** A job failed, and its files are still there. */
-  get hasUnfinished(): boolean {
-    return this.#made.size > 0;
-  }
-
-  /** Removes the files that a job made which then failed. */
-  *discard(): Job {
-    for (const [name, file] of this.#made) {
-      this.#made.delete(name);
-      file.close();
-      // One that stays is removed at the next opening.
-      yield (done) => this.#disk.remove(name, () => done());
-    }
-  }
-
-  close(): void {
-    for (const file of this.#made.values()) file.close();
-    for (const { file } of filesOf(this.state)) file.close();
-    this.#manifests.close();
-  }
-
-  *#removeUnused(before: TreeState, next: TreeState): Job {
-    const used = new Set(filesOf(this.state).map(({ file }) => file));
-    const unused = new Map([...filesOf(before), ...filesOf(next)].map((each) => [each.file, each.name]));
-    const leaving = [...unused]
-      .filter(([file]) => !used.has(file))
-      .map(([file, name]) => ({ file, name, bytes: file.size }));
-    for (const { bytes } of leaving) this.#bytesLeaving += bytes;
-    for (const { file, name, bytes } of leaving) {
-      file.close();
-      // One that stays is removed at the next opening.
-      yield (done) => this.#disk.remove(name, () => done());
+    for (const [name, bytes] of files) {
+      yield* this.#remove(name);
       this.#bytesLeaving -= bytes;
     }
   }
+
+  #putInForce(next: CountedTree, runs: readonly Run[]): void {
+    const before = this.state.valueFiles;
+    const valueFiles = next.valueFiles.map(
+      (info) => before.get(info.number)?.with(this.store, info) ?? this.#openValues(info),
+    );
+    this.state = stateOf(next, runs, valueFiles);
+    this.#bytesComing = this.bytesMade;
+    this.bytesMade = 0;
+    this.tables.keepOnly(this.info.runs);
+    for (const [number, { file }] of before) if (!this.state.valueFiles.has(number)) file.close();
+  }
+
+  /** Removes the files that a job made which then failed. The disk is asked which they are: a worker that died cannot say. */
+  *discard(): Job {
+    const used = new Map(filesOf(this.info));
+    for (const name of this.#disk.list()) {
+      const type = parseFileName(name)?.type;
+      if (type === undefined || type === 'log' || used.has(name)) continue;
+      this.#numberTaken(name);
+      yield* this.#remove(name);
+    }
+    this.bytesMade = 0;
+  }
+
+  close(): void {
+    this.tables.keepOnly([]);
+    for (const { file } of this.state.valueFiles.values()) file.close();
+    this.#manifests.close();
+  }
+
+  #numberTaken(name: string): void {
+    this.fileNumberLeast = Math.max(this.fileNumberLeast, parseFileName(name)!.number + 1);
+  }
+
+  *#remove(name: string): Job {
+    // One that stays is removed at the next opening.
+    yield (done) => this.#disk.remove(name, () => done());
+  }
 }
 
-function filesOf({ runs, valueFiles }: TreeState) {
+function stateOf(
+  { logFlushed, commitFlushed, liveBytes, liveTableBytes, counts }: CountedTree,
+  runs: readonly Run[],
+  files: readonly ValueFile[],
+): TreeState {
+  const valueFiles = new Map(files.map((file) => [file.info.number, file]));
+  return { logFlushed, commitFlushed, runs, valueFiles, liveBytes, liveTableBytes, counts };
+}
+
+/** Name and bytes of each file. */
+function filesOf({ runs, valueFiles }: TreeInfo): [string, number][] {
   const tables = runs.flatMap((run) => run.tables);
   return [
-    ...tables.map(({ file, info }) => ({ file, name: fileName('keys', info.number) })),
-    ...[...valueFiles.values()].map(({ file, info }) => ({
-      file,
-      name: fileName(info.isLog ? 'log' : 'cold', info.number),
-    })),
+    ...tables.map(({ number, bytes }): [string, number] => [fileName('keys', number), bytes]),
+    ...valueFiles.map((info): [string, number] => [valueFileName(info), info.bytes]),
   ];
-}
-
-function manifestOf(
-  { store, loss, gone, areCountsDoubtful }: Tree,
-  state: TreeState,
-  version: number,
-): Manifest {
-  return {
-    ...state,
-    store,
-    version,
-    loss,
-    gone,
-    areCountsDoubtful,
-    runs: state.runs.map(({ from, tables }) => ({ from, tables: tables.map(({ info }) => info) })),
-    valueFiles: [...state.valueFiles.values()].map(({ info }) => info),
-    damaged: state.runs.flatMap(({ tables }) =>
-      tables.flatMap(({ info, damaged }) => [...damaged].map((at) => [info.number, at] as const)),
-    ),
-  };
 }

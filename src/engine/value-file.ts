@@ -52,8 +52,8 @@ export class ValueFile {
   }
 
   /** The same file with other figures. */
-  with(store: number, liveBytes: number): ValueFile {
-    return new ValueFile({ ...this.info, liveBytes }, this.file, store, this.#cacheBase);
+  with(store: number, info: ValueFileInfo): ValueFile {
+    return new ValueFile(info, this.file, store, this.#cacheBase);
   }
 
   /** Bytes on disk that would be free if only what counts were there. */

@@ -7,20 +7,18 @@
 
 import { existsSync, mkdirSync, readdirSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
+import { isKey } from '../adapters/counted-rows.ts';
 import { syncPath } from '../adapters/durable-file.ts';
 import { convert } from '../adapters/leveldb/convert.ts';
 import { hasLevelDb, LEVELDB_FILES, LevelDbReader, levelDbDirectory } from '../adapters/leveldb/database.ts';
 import { readLoss, writeLoss } from '../adapters/loss-note.ts';
 import { DiskStorage, storeDirectory } from '../adapters/storage-disk.ts';
 import { MemoryStorage } from '../adapters/storage-memory.ts';
-import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Log } from '../ports/log.ts';
 import type { Random } from '../ports/random.ts';
 import type { Storage } from '../ports/storage.ts';
-import { isHeadKey, isRowKey } from '../rows/key.ts';
-import { isTombstone, ROW_HEADER_BYTES } from '../rows/row.ts';
 import type { NodeConfig } from './config.ts';
 import { EXIT } from './exit-codes.ts';
 import { DATA_FORMAT, readIdentity, writeIdentity } from './identity-file.ts';
@@ -54,7 +52,6 @@ export async function openStorage(parts: StorageParts): Promise<Storage> {
     blockCacheBytes: cacheBytes,
     logBytes: writeBufferBytes,
     rowCacheBytes: hotBytesMax,
-    isCounted: isKey,
     onFail,
   });
   const { loss } = storage;
@@ -68,11 +65,6 @@ export async function openStorage(parts: StorageParts): Promise<Storage> {
     throw lossError(config, loss);
   }
   return storage;
-}
-
-/** Keys are counted, not what a node keeps of itself, nor parts of collections, nor what is deleted. */
-function isKey(key: ByteString, value: Uint8Array): boolean {
-  return isHeadKey(key) && isRowKey(key) && value.length >= ROW_HEADER_BYTES && !isTombstone(value);
 }
 
 /** Whether the rows of a directory are those in its LevelDB database. */

@@ -19,7 +19,7 @@ function readsEach(largeBytes: number): number {
   }
   world.pass(10_000);
   world.end();
-  const options = { compression: blockCompression, cacheBytes: 2 ** 20, largeBytes, onLoss: () => {} };
+  const options = { compression: blockCompression, cacheBytes: 2 ** 20, onLoss: () => {} };
   const { tree } = openStore(world.volume.open(), world.prng, options);
   const entries = readEntries([], tree, { from: '', to: '\xff', limit: rows }, 'forward');
   // The last ones written are in a log still.

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { blockCompression } from '../../../src/adapters/block-compression.ts';
 import { openStore } from '../../../src/engine/recovery.ts';
+import { finderOf } from '../../../src/engine/run.ts';
 import { EngineWorld } from './engine-world.ts';
 
 test('keys asked for in order cost a read a block', () => {
@@ -13,14 +14,14 @@ test('keys asked for in order cost a read a block', () => {
   for (const key of keys) world.write([{ key, value: new Uint8Array(300) }]);
   world.pass(10_000);
   world.end();
-  const options = { compression: blockCompression, cacheBytes: 0, largeBytes: 0, onLoss: () => {} };
+  const options = { compression: blockCompression, cacheBytes: 0, onLoss: () => {} };
   const { tree } = openStore(world.volume.open(), world.prng, options);
   const { runs } = tree.state;
   const blocks = runs.flatMap(({ tables }) => tables).reduce((sum, { blockCount }) => sum + blockCount, 0);
-  const count = tree.finder();
+  const count = finderOf(runs, tree.store);
   for (const key of keys.toSorted()) count(key);
   const reads = tree.fileReads;
-  const find = tree.finder();
+  const find = finderOf(runs, tree.store);
   let found = 0;
   for (const key of keys.toSorted()) {
     const row = find(key);

@@ -31,6 +31,11 @@ function manifestOf(version: number, slots: number): Manifest {
   };
 }
 
+/** Which prefixes may have rows is not written, and no part of what a manifest says. */
+function said(manifest: Manifest | undefined): unknown {
+  return { ...manifest, counts: manifest?.counts.numbers };
+}
+
 test('the newest manifest counts, though a longer one was there before it', () => {
   const world = new EngineWorld(1);
   const disk = world.volume.open();
@@ -50,11 +55,11 @@ test('the newest manifest counts, though a longer one was there before it', () =
     );
     runner.step(1000);
     world.pass(1000);
-    assert.deepEqual(new ManifestFiles(disk).found, manifestOf(version, slots));
+    assert.deepEqual(said(new ManifestFiles(disk).found), said(manifestOf(version, slots)));
   }
   // The first copy of the newest is damaged: the second counts, and not what lies before it of an older version.
   const file = disk.open('manifest-0');
   file.write(10, new Uint8Array([1, 2, 3]), () => {});
   world.pass(1000);
-  assert.deepEqual(new ManifestFiles(disk).found, manifestOf(4, 500));
+  assert.deepEqual(said(new ManifestFiles(disk).found), said(manifestOf(4, 500)));
 });

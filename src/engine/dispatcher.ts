@@ -1,0 +1,111 @@
+/** The main thread's side of flushing, merging and cleaning: gives the worker a task, follows its reports, and puts the result in force. */
+
+import { assert } from '../base/assert.ts';
+import { CodedError } from '../base/errors.ts';
+import { logRowsOf } from './full-log.ts';
+import type { Job } from './job.ts';
+import type { LogInMemory } from './recovery.ts';
+import type { Tree } from './tree.ts';
+import type { Ending, JobWorker, Task, Work } from './worker-port.ts';
+
+export interface DispatcherOptions {
+  readonly tree: Tree;
+  readonly worker: JobWorker;
+  /** A table that is longer is followed by a new one. */
+  readonly tableBytes: number;
+  /** With more live bytes the store is a large one. */
+  readonly largeBytes: number;
+  /** See `Pace.done`. */
+  readonly onProgress: (cost: number, hasMore: boolean) => void;
+}
+
+export class Dispatcher {
+  /** By all jobs. */
+  bytesWritten = 0;
+  /** Files of a job may be there that are not in force. */
+  hasUnfinished = false;
+  readonly #options: DispatcherOptions;
+  #state: 'running' | 'stopping' | 'stopped' = 'running';
+  #onStopped: () => void = () => {};
+
+  constructor(options: DispatcherOptions) {
+    this.#options = options;
+  }
+
+  /** Merges or cleans. */
+  *run(work: Work): Job {
+    yield* this.#finish(yield* this.#ask(work));
+  }
+
+  /** Flushes a log that is durable. @param inForce called when its rows are in the tree */
+  *flush({ end, memtable }: LogInMemory, inForce: () => void): Job {
+    const { tree, largeBytes } = this.#options;
+    const work = { kind: 'flush', end, isLarge: tree.state.liveBytes > largeBytes } as const;
+    let ending = yield* this.#ask(work);
+    // The rows in memory are still right.
+    if (ending.kind === 'log-damaged') ending = yield* this.#ask({ ...work, rows: logRowsOf(memtable) });
+    yield* this.#finish(ending, inForce);
+  }
+
+  /** Removes the files of a job that did not finish. */
+  *discard(): Job {
+    yield* this.#options.tree.discard();
+    this.hasUnfinished = false;
+  }
+
+  /** Ends the worker, and the task it has where that stands. */
+  stop(): void {
+    if (this.#state !== 'running') return;
+    this.#state = 'stopping';
+    this.#options.worker.close(() => {
+      this.#state = 'stopped';
+      this.#onStopped();
+    });
+  }
+
+  /** Calls `done` once the worker has ended, and the files are nobody's. */
+  whenStopped(done: () => void): void {
+    if (this.#state === 'stopped') done();
+    else this.#onStopped = done;
+  }
+
+  *#ask(work: Work): Job<Ending> {
+    const { tree, worker, onProgress } = this.#options;
+    this.hasUnfinished = true;
+    let ending: Ending | undefined;
+    yield (done) =>
+      worker.run(this.#taskOf(work), (report) => {
+        if (report.kind === 'damage') tree.tables.damageMet(report.table, report.at);
+        else if (report.kind === 'progress') {
+          this.bytesWritten += report.bytesWritten;
+          tree.bytesMade += report.bytesWritten;
+          onProgress(report.cost, report.hasMore);
+        } else {
+          ending = report;
+          done();
+          // A thread that died has not said that it works no more.
+          onProgress(0, false);
+        }
+      });
+    return ending!;
+  }
+
+  #taskOf(work: Work): Task {
+    const { tree, tableBytes } = this.#options;
+    const { store, info, fileNumberLeast } = tree;
+    const storeBytes = tree.bytesDisk + (work.kind === 'flush' ? work.end.bytes : 0);
+    const damaged = tree.tables.damagedIn(info.runs);
+    return { work, store, tree: info, damaged, fileNumberLeast, tableBytes, storeBytes };
+  }
+
+  *#finish(ending: Ending, inForce?: () => void): Job {
+    const { tree } = this.#options;
+    assert(ending.kind !== 'log-damaged', 'a log is not read whose rows were given');
+    if (ending.kind === 'failed') throw new CodedError(ending.code, 'unknown', ending.message);
+    // The work is still due, and so is begun again.
+    if (ending.kind === 'abandoned') return;
+    for (const number of ending.damagedFiles) tree.damagedFiles.add(number);
+    yield* tree.install(ending.tree, inForce);
+    this.hasUnfinished = false;
+  }
+}

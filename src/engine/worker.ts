@@ -1,0 +1,172 @@
+/**
+ * The worker on the thread it is made on: carries out tasks in small pieces on later turns. A worker thread runs this too
+ * (`src/adapters/engine-thread.ts`), so the simulation steps through the same jobs and the same messages.
+ */
+
+import { assert } from '../base/assert.ts';
+import { CodedError } from '../base/errors.ts';
+import type { Disk, DiskFile } from '../ports/disk.ts';
+import { Cache } from './cache.ts';
+import { clean } from './clean.ts';
+import { FileMaker, fileName } from './file-output.ts';
+import { flush, type IsCounted } from './flush.ts';
+import { memtableOf, readFullLog } from './full-log.ts';
+import { type Job, JobRunner } from './job.ts';
+import type { JobContext } from './job-context.ts';
+import type { LogEnd } from './log-format.ts';
+import { valueFileName } from './manifest.ts';
+import type { Memtable } from './memtable.ts';
+import { merge } from './merge.ts';
+import { OpenTables } from './open-tables.ts';
+import type { TableHost } from './table.ts';
+import { TABLE_BLOCK_BYTES } from './table-row.ts';
+import { type Compression, ValueFile } from './value-file.ts';
+import type { Ending, JobWorker, Report, Task } from './worker-port.ts';
+
+export interface LocalWorkerOptions {
+  readonly disk: Disk;
+  readonly compression: Compression;
+  readonly isCounted: IsCounted;
+  /** Calls `run` on a later turn. */
+  readonly later: (run: () => void) => void;
+  /** See `JobRunner`. */
+  readonly clock?: () => number;
+  /** Cost of the work done on a turn; if left out, little enough to share the thread with requests. */
+  readonly turnCost?: number;
+}
+
+/** A task under way. */
+interface Begun {
+  readonly tell: (report: Report) => void;
+  readonly files: FileMaker;
+  /** Logs and value files that it reads. */
+  readonly opened: DiskFile[];
+  /** Until the runner has taken it. */
+  job: Job | undefined;
+  bytesTold: number;
+  ending: Ending | undefined;
+}
+
+export class LocalWorker implements JobWorker {
+  readonly #options: LocalWorkerOptions;
+  readonly #runner: JobRunner;
+  #view: Pick<JobContext, 'host' | 'tables'> | undefined;
+  #begun: Begun | undefined;
+  /** Logs are read to the same memory: the system would have to hand out new pages for each. */
+  #logMemory = new Uint8Array(0);
+
+  constructor(options: LocalWorkerOptions) {
+    this.#options = options;
+    this.#runner = new JobRunner(
+      () => this.#takeJob(),
+      (error) => this.#failed(error),
+      () => this.#wake(),
+      options.clock,
+    );
+  }
+
+  run(task: Task, tell: (report: Report) => void): void {
+    assert(this.#begun === undefined, 'the worker has one task at a time');
+    const files = new FileMaker(this.#options.disk, task.store, task.fileNumberLeast);
+    const begun: Begun = { tell, files, opened: [], job: undefined, bytesTold: 0, ending: undefined };
+    begun.job = this.#job(task, begun);
+    this.#begun = begun;
+    this.#wake();
+  }
+
+  close(done: () => void): void {
+    this.#runner.stop();
+    this.#endTask();
+    this.#view?.tables.keepOnly([]);
+    this.#logMemory = new Uint8Array(0);
+    done();
+  }
+
+  #wake(): void {
+    this.#options.later(() => {
+      const begun = this.#begun;
+      if (begun === undefined) return;
+      const { cost, hasMore } = this.#runner.step(this.#options.turnCost ?? 500);
+      const { ending, files, tell } = begun;
+      const bytesWritten = files.bytesWritten - begun.bytesTold;
+      begun.bytesTold = files.bytesWritten;
+      if (ending === undefined && hasMore) this.#wake();
+      tell({ kind: 'progress', cost, bytesWritten, hasMore: ending === undefined && hasMore });
+      // Who heard of that may have closed the worker.
+      if (ending === undefined || this.#begun !== begun) return;
+      this.#endTask();
+      tell(ending);
+    });
+  }
+
+  #takeJob(): Job | undefined {
+    const begun = this.#begun!;
+    const { job } = begun;
+    begun.job = undefined;
+    return job;
+  }
+
+  #failed(error: unknown): void {
+    if (!(error instanceof CodedError)) throw error;
+    this.#begun!.ending = { kind: 'failed', code: error.code, message: error.message };
+  }
+
+  #endTask(): void {
+    this.#begun?.files.close();
+    for (const file of this.#begun?.opened ?? []) file.close();
+    this.#begun = undefined;
+  }
+
+  *#job({ work, store, tree, damaged, tableBytes }: Task, begun: Begun): Job {
+    const { disk, compression, isCounted } = this.#options;
+    this.#view ??= this.#viewOf(store);
+    const context = { ...this.#view, tree, files: begun.files, compression, tableBytes };
+    context.tables.keepOnly(tree.runs);
+    context.tables.markDamaged(damaged);
+    const open = (name: string): DiskFile => {
+      begun.opened.push(disk.open(name));
+      return begun.opened.at(-1)!;
+    };
+    let ending: Ending = { kind: 'log-damaged' };
+    if (work.kind === 'merge') {
+      ending = { kind: 'done', tree: yield* merge(context, work.window), damagedFiles: [] };
+    } else if (work.kind === 'clean') {
+      const victims = work.victims.map((info) => new ValueFile(info, open(valueFileName(info)), store));
+      ending = { kind: 'done', ...(yield* clean(context, victims)) };
+    } else {
+      const { end, rows, isLarge } = work;
+      const memtable =
+        rows === undefined
+          ? yield* this.#readLog(open(fileName('log', end.log)), store, end, tableBytes)
+          : memtableOf(rows, store, end);
+      if (memtable !== undefined) {
+        const next = yield* flush(context, { memtable, end, isCounted, isLarge });
+        ending = { kind: 'done', tree: next, damagedFiles: [] };
+      }
+    }
+    if (ending.kind === 'done') context.tables.keepOnly(ending.tree.runs);
+    begun.ending = ending;
+  }
+
+  #readLog(file: DiskFile, store: number, end: LogEnd, tableBytes: number): Job<Memtable | undefined> {
+    // Logs differ by their last commit.
+    const memory =
+      this.#logMemory.length < end.bytes ? new Uint8Array(Math.ceil(1.1 * end.bytes)) : this.#logMemory;
+    // Not kept if a huge commit made it twice as long as a log, which is four tables.
+    if (memory.length <= 8 * tableBytes) this.#logMemory = memory;
+    return readFullLog(file, store, end, memory);
+  }
+
+  #viewOf(store: number): Pick<JobContext, 'host' | 'tables'> {
+    const host: TableHost = {
+      store,
+      // Jobs pass through blocks, and keep none.
+      blocks: new Cache(0, TABLE_BLOCK_BYTES),
+      fileReads: 0,
+      damageMet: ({ info }, at, isNews) => {
+        if (isNews) this.#begun!.tell({ kind: 'damage', table: info.number, at });
+      },
+    };
+    return { host, tables: new OpenTables(this.#options.disk, host) };
+  }
+}
