@@ -59,6 +59,17 @@ export const ENGINE_BUGS: readonly PlantedBug[] = [
     ],
   },
   {
+    name: 'worker-damage-untold',
+    bug: 'the worker keeps to itself that rows of a key table are damaged',
+    patches: [
+      {
+        file: 'src/engine/worker.ts',
+        sound: "if (isNews) this.#begun!.tell({ kind: 'damage', table: info.number, at });",
+        broken: '',
+      },
+    ],
+  },
+  {
     name: 'cache-name-reused',
     bug: 'blocks of a file that is gone are taken for those of a new one',
     patches: [

@@ -122,6 +122,11 @@ export class CommitLog {
     return this.#end;
   }
 
+  /** How full it is, from 0 to 1. */
+  get fullShare(): number {
+    return Math.min(1, this.#fill / this.#options.logBytes);
+  }
+
   /** Some batches are not in the log yet. */
   get hasWaiting(): boolean {
     return this.#isWriting || this.#waiting.length > 0;

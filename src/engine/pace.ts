@@ -5,6 +5,8 @@
  * Each row that is written owes some work, and the worker's reports pay for it. While too much is owed, writes wait.
  */
 
+import { runsMax } from './policy.ts';
+
 /** Cost of a row, and of each KiB. */
 const rowCost = 12;
 const kibibyteCost = 8;
@@ -14,10 +16,21 @@ const turnCostMax = 2000;
 const owedMax = 10_000;
 /** So many times its cost is owed for a row where no room is left; an eighth of that where half is left. */
 const fullFactor = 24;
-/** And so many times for each log that waits beyond the usual ones. */
-const logFactor = 2;
-/** The log that is being written, and the one that is being flushed. */
-const logsUsual = 2;
+/** And so many times for each log in memory beyond the one that is being flushed and half of the next. */
+const logFactor = 4;
+const logsFree = 1.5;
+/** And for each run beyond these: flushes go first, so a worker that just keeps up with them would never merge. */
+const runFactor = 0.25;
+const runsFree = 8;
+
+/** What the worker has before it. */
+export interface Backlog {
+  /** Logs in memory, the one that is being written as far as it is full. */
+  readonly logs: number;
+  readonly runs: number;
+  /** Of the room between where cleaning begins, 0, and where writes must wait, 1. */
+  readonly fullness: number;
+}
 
 export class Pace {
   readonly #owedMax: number;
@@ -31,15 +44,13 @@ export class Pace {
     this.#owedMax = Math.min(owedMax, (logBytes / 1024) * kibibyteCost);
   }
 
-  /**
-   * Something was written.
-   * @param logs in memory
-   * @param fullness of the room between where cleaning begins, 0, and where writes must wait, 1
-   */
-  written(rows: number, bytes: number, logs: number, fullness: number): void {
+  /** Something was written. */
+  written(rows: number, bytes: number, { logs, runs, fullness }: Backlog): void {
     const cost = rows * rowCost + (bytes / 1024) * kibibyteCost;
-    const taken = Math.min(1, Math.max(0, fullness));
-    const factor = logFactor * Math.max(0, logs - logsUsual) + fullFactor * taken ** 3;
+    const factor =
+      logFactor * Math.max(0, logs - logsFree) +
+      runFactor * Math.max(0, Math.min(runsMax, runs) - runsFree) +
+      fullFactor * Math.max(0, Math.min(1, fullness)) ** 3;
     // The main thread needs turns too, to put the worker's results in force.
     this.#turnCost += (1 + factor) * cost;
     if (this.#isAtWork) this.#owed = Math.min(4 * this.#owedMax, this.#owed + factor * cost);

@@ -360,7 +360,9 @@ export class EngineStorage implements Storage {
     }
     this.#rowsOfTick += rows.length;
     this.#isQuiet = false;
-    this.#pace.written(rows.length, at - start, this.#logs.length, this.#fullness());
+    const logs = this.#logs.length - 1 + this.#log.fullShare;
+    const backlog = { logs, runs: this.#tree.state.runs.length, fullness: this.#fullness() };
+    this.#pace.written(rows.length, at - start, backlog);
     if (!this.#pace.isBehind || this.#isClosing) return;
     this.#log.isHeld = true;
     this.#wake();

@@ -6,6 +6,8 @@ import { blockCompression } from '../../../src/adapters/block-compression.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { type EngineOptions, EngineStorage } from '../../../src/engine/storage.ts';
+import type { LocalWorkerOptions } from '../../../src/engine/worker.ts';
+import type { JobWorker } from '../../../src/engine/worker-port.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import type { Durability, StorageWrite } from '../../../src/ports/storage.ts';
 
@@ -15,6 +17,8 @@ export class EngineWorld {
   readonly schedule: Schedule = new Schedule();
   readonly prng: Prng;
   readonly volume: SimVolume;
+  /** Makes the worker of each process; if it is not set, the engine has its own. */
+  workerOf: ((options: LocalWorkerOptions) => JobWorker) | undefined;
   readonly #options: Partial<EngineOptions>;
   #engine: EngineStorage | undefined;
   #life = 0;
@@ -42,12 +46,17 @@ export class EngineWorld {
     const alive = (run: () => void) => (): void => {
       if (life === this.#life) run();
     };
-    this.#engine = new EngineStorage({
+    const parts: LocalWorkerOptions = {
       disk,
+      compression: blockCompression,
+      isCounted: () => true,
+      later: (run) => this.schedule.after(20, alive(run)),
+    };
+    this.#engine = new EngineStorage({
+      ...parts,
+      ...(this.workerOf && { worker: this.workerOf(parts) }),
       random: this.prng,
       log: LOG_SILENT,
-      compression: blockCompression,
-      later: (run) => this.schedule.after(20, alive(run)),
       soon: (run) => this.schedule.after(1000, alive(run)),
       ...this.#options,
     });

@@ -1,0 +1,155 @@
+/** What lies between the main thread and the worker, on a simulated volume: messages, damage, a worker that dies or is slow. */
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { loadWithBug } from '../../../sim/bugs/load.ts';
+import type { ByteString } from '../../../src/base/bytes.ts';
+import { runsMax } from '../../../src/engine/policy.ts';
+import { LocalWorker } from '../../../src/engine/worker.ts';
+import { seed } from '../../support/seed.ts';
+import { EngineWorld } from './engine-world.ts';
+import { lossMetByWorker } from './worker-damage.ts';
+
+type Model = Map<ByteString, Uint8Array | undefined>;
+
+function writeSome(world: EngineWorld, model: Model, rows: number): void {
+  const { prng } = world;
+  for (let i = 0; i < rows; i++) {
+    const key = `k${prng.below(200)}`;
+    const value = prng.chance(0.1) ? undefined : new Uint8Array(prng.pick([0, 50, 700])).fill(i);
+    assert.equal(world.write([{ key, value }]), undefined);
+    model.set(key, value);
+  }
+}
+
+function check({ engine }: EngineWorld, model: Model): void {
+  for (const [key, value] of model) assert.deepEqual(engine.get(key), value, key);
+  assert.equal(engine.loss, undefined);
+}
+
+test('damage that only the worker meets is told, and noted in the manifest', async () => {
+  const { loss, told, noted } = lossMetByWorker();
+  assert.match(loss ?? '', /rows in key table \d+ are damaged/);
+  assert.ok(told > 0);
+  assert.equal(noted, loss);
+  const broken = await loadWithBug<typeof import('./worker-damage.ts')>(
+    'worker-damage-untold',
+    'test/unit/engine/worker-damage.ts',
+  );
+  assert.equal(broken.lossMetByWorker().loss, undefined);
+});
+
+for (const how of ['flip', 'break'] as const) {
+  test(`a log that is damaged (${how}) before its flush costs no row: the memtable is flushed`, () => {
+    // A large store writes values anew; else one that lay there would stay damaged.
+    const world = new EngineWorld(seed, { largeBytes: -1 });
+    const model: Model = new Map();
+    world.open();
+    // Keys that are not written again.
+    for (let i = 0; i < 6; i++) model.set(`first ${i}`, new Uint8Array(200 * i).fill(i));
+    for (const [key, value] of model) world.write([{ key, value }]);
+    world.volume[how]('log-1', 1000);
+    writeSome(world, model, 300);
+    world.pass(5000);
+    assert.ok(!world.volume.files().has('log-1'), 'it was flushed');
+    check(world, model);
+    world.open();
+    check(world, model);
+  });
+}
+
+test('a worker that dies anywhere in its tasks loses nothing, and leaves no file', () => {
+  const world = new EngineWorld(seed);
+  let deathsWithFiles = 0;
+  world.workerOf = (options) => {
+    let worker = new LocalWorker({ ...options, turnCost: 50 });
+    return {
+      // Messages are copied as they are between threads.
+      run: (task, tell) => {
+        let bytes = 0;
+        worker.run(structuredClone(task), (report) => {
+          tell(structuredClone(report));
+          if (report.kind !== 'progress') return;
+          bytes += report.bytesWritten;
+          if (!world.prng.chance(0.02)) return;
+          if (bytes > 0) deathsWithFiles++;
+          worker.close(() => tell({ kind: 'abandoned' }));
+          worker = new LocalWorker({ ...options, turnCost: 50 });
+        });
+      },
+      close: (done) => worker.close(done),
+    };
+  };
+  const model: Model = new Map();
+  world.open();
+  while (deathsWithFiles < 5 && world.schedule.now < 600_000_000) writeSome(world, model, 200);
+  assert.ok(deathsWithFiles >= 5);
+  world.pass(5000);
+  check(world, model);
+  const numbered = [...world.volume.files()].filter(([name]) => /^(log|keys|cold)-/.test(name));
+  const bytes = numbered.reduce((sum, [, { length }]) => sum + length, 0);
+  assert.equal(bytes, world.engine.figures().bytesDisk);
+  world.open();
+  check(world, model);
+});
+
+/** Writes each row as soon as the one before it is written, beside a worker of a tenth of the usual speed. */
+function outrun(
+  logBytes: number,
+  rows: number,
+  keys: number,
+): { stalls: number | undefined; longestUs: number; runsMost: number } {
+  const world = new EngineWorld(3, { logBytes }, { writeLaterShare: 0, delayMinUs: 10, delayMeanUs: 10 });
+  const { schedule } = world;
+  let runsMost = 0;
+  world.workerOf = (options) => {
+    const worker = new LocalWorker({ ...options, turnCost: 50 });
+    return {
+      run: (task, tell) => {
+        runsMost = Math.max(runsMost, task.tree.runs.length);
+        worker.run(task, tell);
+      },
+      close: (done) => worker.close(done),
+    };
+  };
+  const engine = world.open();
+  world.pass(1000);
+  let written = 0;
+  let longestUs = 0;
+  let last = schedule.now;
+  const next = (): void => {
+    longestUs = Math.max(longestUs, schedule.now - last);
+    last = schedule.now;
+    if (++written < rows)
+      engine.write([{ key: `k${written % keys}`, value: new Uint8Array(1000) }], 'interval', next);
+  };
+  next();
+  world.pass(60_000);
+  assert.equal(written, rows);
+  return { stalls: engine.figures().files?.stalls, longestUs, runsMost };
+}
+
+test('writes wait for a slow worker in short pauses, and are not stopped', () => {
+  const { stalls, longestUs } = outrun(1024 * 1024, 20_000, 4000);
+  assert.equal(stalls, 0);
+  assert.ok(longestUs < 2000, `${longestUs} µs`);
+});
+
+test('a slow worker gets to merge, although flushes go first', () => {
+  // Some sixty flushes, and nothing to clean.
+  const { runsMost } = outrun(512 * 1024, 30_000, 30_000);
+  // A few flushes go before the merge that is due with more than `runsMax`.
+  assert.ok(runsMost <= runsMax + 8, `${runsMost} runs`);
+});
+
+test('a log begun after all files were flushed away counts at the next opening', () => {
+  const world = new EngineWorld(1);
+  world.open();
+  world.write([{ key: 'never there', value: undefined }], 'always');
+  // It is flushed to no table, and removed.
+  world.open();
+  world.pass(1000);
+  world.open();
+  world.write([{ key: 'k', value: new Uint8Array(1) }], 'always');
+  assert.deepEqual(world.open().get('k'), new Uint8Array(1));
+});
