@@ -31,6 +31,9 @@ export function startThread(directory: string): Worker {
     // What an application has Node.js load first, or take for its program, is not meant for this thread.
     execArgv: [],
     env: {},
+    // It prints nothing. To pass its output on, Node.js would make that of the process non-blocking, under whoever writes there.
+    stdout: true,
+    stderr: true,
     // Three times `--max-semi-space-size` of nodes (docs/design/runtime.md).
     resourceLimits: { maxYoungGenerationSizeMb: 24 },
   });
