@@ -1,7 +1,7 @@
 /**
  * Jobs: work beside the requests (flushing, merging, cleaning) in small pieces. A job is a generator that says after each piece
- * what it cost, or hands over something to wait for. So it can be carried on as fast as is good for the requests, and a simulation
- * can stop it anywhere.
+ * what it cost, or hands over something to wait for. So it can share a thread with requests, or report on its way from a thread of
+ * its own, and a simulation can stop it anywhere.
  */
 
 import type { CodedError } from '../base/errors.ts';

@@ -53,7 +53,7 @@ export class Pace {
       fullFactor * Math.max(0, Math.min(1, fullness)) ** 3;
     // The main thread needs turns too, to put the worker's results in force.
     this.#turnCost += (1 + factor) * cost;
-    if (this.#isAtWork) this.#owed = Math.min(4 * this.#owedMax, this.#owed + factor * cost);
+    if (this.#isAtWork) this.#owed = Math.min(3 * this.#owedMax, this.#owed + factor * cost);
   }
 
   /** Writes wait for the worker, or for the next turn. */
