@@ -16,9 +16,9 @@ const turnCostMax = 2000;
 const owedMax = 10_000;
 /** So many times its cost is owed for a row where no room is left; an eighth of that where half is left. */
 const fullFactor = 24;
-/** And so many times for each log in memory beyond the one that is being flushed and half of the next. */
+/** And so many times for each log in memory beyond the one that is being flushed and a quarter of the next. */
 const logFactor = 4;
-const logsFree = 1.5;
+const logsFree = 1.25;
 /** And for each run beyond these: flushes go first, so a worker that just keeps up with them would never merge. */
 const runFactor = 0.25;
 const runsFree = 8;

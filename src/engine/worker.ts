@@ -53,7 +53,7 @@ export class LocalWorker implements JobWorker {
   #view: Pick<JobContext, 'host' | 'tables'> | undefined;
   #begun: Begun | undefined;
   /** Logs are read to the same memory: the system would have to hand out new pages for each. */
-  #logMemory = new Uint8Array(0);
+  #logMemory: Uint8Array = new Uint8Array(0);
 
   constructor(options: LocalWorkerOptions) {
     this.#options = options;
@@ -149,12 +149,12 @@ export class LocalWorker implements JobWorker {
   }
 
   #readLog(file: DiskFile, store: number, end: LogEnd, tableBytes: number): Job<Memtable | undefined> {
-    // Logs differ by their last commit.
-    const memory =
-      this.#logMemory.length < end.bytes ? new Uint8Array(Math.ceil(1.1 * end.bytes)) : this.#logMemory;
-    // Not kept if a huge commit made it twice as long as a log, which is four tables.
-    if (memory.length <= 8 * tableBytes) this.#logMemory = memory;
-    return readFullLog(file, store, end, memory);
+    // Logs differ by their last commit. If a huge one made it twice as long as a log, which is four tables, the memory is not kept.
+    const bytes = Math.ceil(1.1 * end.bytes);
+    if (bytes > 8 * tableBytes) return readFullLog(file, store, end, new Uint8Array(end.bytes));
+    // Shared with nobody: V8 lets garbage gather in proportion to what a thread holds, and does not count such memory.
+    if (this.#logMemory.length < end.bytes) this.#logMemory = new Uint8Array(new SharedArrayBuffer(bytes));
+    return readFullLog(file, store, end, this.#logMemory);
   }
 
   #viewOf(store: number): Pick<JobContext, 'host' | 'tables'> {
