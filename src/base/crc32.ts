@@ -54,48 +54,6 @@ export function crc32Text(text: ByteString, seed = 0): number {
   return ~c >>> 0;
 }
 
-/** What a CRC-32 must be multiplied with when so many bytes follow, for lengths met lately. */
-const shifts = new Map<number, number>();
-const shiftsMax = 1000;
-const polynomial = 0xedb88320;
-
-/**
- * The CRC-32 of two runs of bytes one after the other, from the CRC-32 of each (Mark Adler's `crc32_combine` of zlib).
- * @param lengthAfter bytes of the second run
- */
-export function crc32Joined(before: number, after: number, lengthAfter: number): number {
-  let shift = shifts.get(lengthAfter);
-  if (shift === undefined) {
-    if (shifts.size === shiftsMax) shifts.clear();
-    shift = shiftOf(lengthAfter);
-    shifts.set(lengthAfter, shift);
-  }
-  return (product(shift, before | 0) ^ after) >>> 0;
-}
-
-/** x to the power of 8 times `bytes`, modulo the polynomial. */
-function shiftOf(bytes: number): number {
-  let result = 1 << 31;
-  // x^8, then its squares.
-  let power = 1 << 23;
-  for (let rest = bytes; rest > 0; rest = Math.floor(rest / 2)) {
-    if (rest % 2 === 1) result = product(power, result);
-    power = product(power, power);
-  }
-  return result;
-}
-
-/** The product of two polynomials modulo that of the CRC; the highest bit is the coefficient of 1. */
-function product(a: number, b: number): number {
-  let result = 0;
-  let factor = b;
-  for (let rest = a; rest !== 0; rest <<= 1) {
-    if (rest < 0) result ^= factor;
-    factor = factor & 1 ? (factor >>> 1) ^ polynomial : factor >>> 1;
-  }
-  return result;
-}
-
 /**
  * Uses the platform's CRC-32 from now on. Refused if it disagrees with the table on any sample: a whole
  * array, a view into a larger one, none at all, each begun and continued.

@@ -6,14 +6,7 @@ import zlib from 'node:zlib';
 import fc from 'fast-check';
 import { byteString } from '../../../src/base/bytes.ts';
 import { crc16 } from '../../../src/base/crc16.ts';
-import {
-  accelerateCrc32,
-  type Crc32,
-  crc32,
-  crc32Joined,
-  crc32Short,
-  crc32Text,
-} from '../../../src/base/crc32.ts';
+import { accelerateCrc32, type Crc32, crc32, crc32Short, crc32Text } from '../../../src/base/crc32.ts';
 import { murmur3 } from '../../../src/base/murmur3.ts';
 
 const fox = 'The quick brown fox jumps over the lazy dog';
@@ -47,8 +40,6 @@ test('CRC-32: every form equals that of zlib, in one go or continued', () => {
       assert.equal(crc32Text(byteString(bytes)), expected);
       assert.equal(crc32(bytes.subarray(cut), crc32(bytes.subarray(0, cut))), expected);
       assert.equal(crc32Short(bytes, cut, bytes.length, crc32Short(bytes, 0, cut, 0)), expected);
-      const after = bytes.subarray(cut);
-      assert.equal(crc32Joined(crc32(bytes.subarray(0, cut)), crc32(after), after.length), expected);
       assert.equal(crc32Text(byteString(bytes, cut), crc32(bytes.subarray(0, cut))), expected);
     }),
   );
