@@ -5,6 +5,7 @@
  * until the store has grown. So they are too if the thread cannot be started, or dies: that is slower, and nothing is lost.
  */
 
+import { availableParallelism } from 'node:os';
 import { extname } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { LocalWorker } from '../engine/worker.ts';
@@ -16,11 +17,14 @@ export interface ThreadWorkerOptions {
   /** Of the engine's files. */
   readonly directory: string;
   readonly log: Log;
-  /** The thread is started for the first job of a store that takes so many bytes (default 2 MiB). */
+  /** The thread is started for the first job of a store that takes so many bytes (default 2 MiB; with one core never). */
   readonly storeBytesMin?: number;
   /** Starts the thread; `startThread` if left out. */
   readonly start?: (directory: string) => Worker;
 }
+
+/** On one core a thread only adds to the work. */
+const storeBytesDefault = availableParallelism() > 1 ? 2 * 1024 * 1024 : Number.POSITIVE_INFINITY;
 
 /** @throws if this process may have no threads */
 export function startThread(directory: string): Worker {
@@ -53,7 +57,7 @@ export class ThreadWorker implements JobWorker {
   }
 
   run(task: Task, tell: (report: Report) => void): void {
-    const { directory, storeBytesMin = 2 * 1024 * 1024 } = this.#options;
+    const { directory, storeBytesMin = storeBytesDefault } = this.#options;
     if (this.#thread === undefined && !this.#hasFailed && task.storeBytes >= storeBytesMin) this.#start();
     if (this.#thread === undefined) {
       this.#local ??= new LocalWorker(engineParts(directory));
