@@ -229,7 +229,7 @@ class Bench {
     return { ...common, operation, pipeline, warmUpMs, measureMs, seed: round + 1 };
   }
 
-  /** Where keys will be read, sets each once and reads it once at each node. Then a warm-up with the first works. */
+  /** Where keys will be read, sets each once and reads it once at each node. Then a warm-up with each work: V8 compiles its code. */
   async #prepare({ systems }: Running, workloads: readonly Workload[]): Promise<void> {
     const read = workloads.find(({ operation }) => fillingOf(operation) !== undefined);
     for (const system of systems) {
@@ -241,7 +241,7 @@ class Bench {
           if (errors > 0) console.log(`${system.label}: ${errors} errors: ${firstError}`);
         }
       }
-      for (const workload of workloads.slice(0, 2)) {
+      for (const workload of workloads) {
         await this.#load.perform({ ...(await this.#job(system, workload, 0)), measureMs: 100 });
       }
     }

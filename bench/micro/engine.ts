@@ -26,7 +26,7 @@ import type { ByteString } from '../../src/base/bytes.ts';
 import { accelerateCrc32 } from '../../src/base/crc32.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { EngineStorage } from '../../src/engine/storage.ts';
-import { collectByGrowth } from '../../src/main/collector.ts';
+import { allocateYoung, collectByGrowth } from '../../src/main/collector.ts';
 import { LOG_SILENT } from '../../src/ports/log.ts';
 import type { Storage, StorageEntry, StorageWrite } from '../../src/ports/storage.ts';
 import { LevelDbStorage } from './leveldb-storage.ts';
@@ -185,6 +185,7 @@ function offer(storage: Storage, count: number, rowAt: (i: number) => StorageWri
 
 async function measure(name: string, directory: string): Promise<Figures> {
   accelerateCrc32(crc32);
+  allocateYoung();
   collectByGrowth();
   const steps: Measured[] = [];
   const delay = monitorEventLoopDelay({ resolution: 1 });
