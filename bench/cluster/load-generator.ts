@@ -39,6 +39,6 @@ export class LoadGenerator {
   }
 
   end(): void {
-    this.#child.disconnect();
+    if (this.#child.connected) this.#child.disconnect();
   }
 }
