@@ -137,7 +137,12 @@ export class QuorumPath implements RoundPath {
       this.#write(states, undefined, undefined, done);
       return;
     }
-    const failed = (error: CodedError): void => endAll(states, { error, progress: undefined }, done);
+    const failed = (error: CodedError): void => {
+      // Nobody said that the own copies are the newest: who only looked at one fails too.
+      const unsure = { error: new CodedError(error.code, 'fail', error.message), progress: undefined };
+      for (const state of this.#unchecked) state.outcome = unsure;
+      endAll(states, { error, progress: undefined }, done);
+    };
     let made: readonly Made[] | undefined;
     try {
       if (this.#mayGoFirst(states)) made = states.map((state) => this.#make(state));

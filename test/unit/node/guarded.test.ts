@@ -104,6 +104,21 @@ describe('a replica that says nothing', () => {
         assert.equal(cluster.mustRead(id, key, { policy: { r: 1, w: 1, strict: false } }), '6');
     }));
 
+  it('fails who only looked in the same round: nobody said that the own copy is the newest', () =>
+    withCluster((cluster, key) => {
+      const other = `{${key}}other`;
+      cluster.mustWrite('n1', other, 'old');
+      cluster.hold('n2', 'n1');
+      cluster.hold('n3', 'n1');
+      const looked = cluster.update('n1', other, 'look');
+      const counted = cluster.update('n1', key, 'incr');
+      cluster.advance(1200);
+      assert.equal(counted.error?.outcome, 'unknown');
+      assert.equal(looked.error?.outcome, 'fail');
+      cluster.releaseAll();
+      cluster.advance(3000, 100);
+    }));
+
   it('leaves the outcome unknown if the next one knows something newer', () =>
     withCluster((cluster, key) => {
       // n3 alone hears of a write, which its coordinator never finishes.
