@@ -58,7 +58,8 @@ function markerOf(salt: number, at: number): number {
 
 /** Bytes a frame takes in its file. */
 export function frameBytes(payloadLength: number): number {
-  return (FRAME_HEAD_BYTES + payloadLength + 7) & ~7;
+  // Not by bits: a damaged length may not fit in 31 of them.
+  return Math.ceil((FRAME_HEAD_BYTES + payloadLength) / 8) * 8;
 }
 
 function crcOf(bytes: Uint8Array, start: number, length: number, marker: number): number {
