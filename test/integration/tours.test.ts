@@ -76,7 +76,11 @@ describe('guided tours', { skip: skipWithoutBrowser }, () => {
 
   test('hash trees are drawn down to the buckets of the keys that differed', async () => {
     const trees = page.getByRole('region', { name: 'Hash trees' });
-    await trees.getByText(/hashes on 5 levels were compared, and [1-4] keys differed/).waitFor();
+    // Several comparisons may have found some of the keys.
+    await trees
+      .getByText(/hashes on 5 levels were compared, and [1-4] keys differed/)
+      .first()
+      .waitFor();
     assert.ok((await trees.locator('rect.differs').count()) >= 5, 'one on each level');
     assert.deepEqual(errors, []);
   });
