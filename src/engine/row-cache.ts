@@ -136,6 +136,11 @@ export class RowCache {
     this.#old.delete(key, hash);
   }
 
+  clear(): void {
+    this.#young = new Generation(this.#pageBytes);
+    this.#old = new Generation(this.#pageBytes);
+  }
+
   #add(key: ByteString, hash: number, value: Uint8Array): Uint8Array {
     if (this.#young.bytes >= this.#halfMax || this.#young.hasAllPages) {
       this.#old = this.#young;

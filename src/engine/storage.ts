@@ -418,6 +418,8 @@ export class EngineStorage implements Storage {
   #tellLoss(): void {
     if (!this.#tree.isLossUntold) return;
     this.#tree.isLossUntold = false;
+    // What ranges do not show any more, `get` must not either: the owner counts by both.
+    this.#rows.clear();
     this.#events.write('alarm', 'storage-loss-found', { loss: this.#tree.loss });
     this.onReopened?.();
   }

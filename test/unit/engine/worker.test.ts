@@ -153,3 +153,22 @@ test('a log begun after all files were flushed away counts at the next opening',
   world.write([{ key: 'k', value: new Uint8Array(1) }], 'always');
   assert.deepEqual(world.open().get('k'), new Uint8Array(1));
 });
+
+test('once a loss is told, get and ranges show the same rows, also of those that were cached', () => {
+  const world = new EngineWorld(1, { blockCacheBytes: 0 });
+  const engine = world.open();
+  const keys = Array.from({ length: 20 }, (_, i) => `cached ${i}`);
+  for (const key of keys) world.write([{ key, value: Uint8Array.of(1) }]);
+  writeSome(world, new Map(), 300);
+  world.pass(5000);
+  for (const key of [...keys, ...keys, ...keys]) assert.ok(engine.get(key));
+  for (const [name, { length }] of world.volume.files()) {
+    if (name.startsWith('keys') && length > 0) world.volume.flip(name, 8 * 30);
+  }
+  const listed = () => engine.readRange({ from: 'cached', to: 'd', limit: 100 }).map(({ key }) => key);
+  assert.throws(listed, /damaged/);
+  world.pass(10);
+  const left = listed();
+  assert.ok(left.length < keys.length);
+  assert.deepEqual(keys.filter((key) => engine.get(key) !== undefined).sort(), left);
+});
