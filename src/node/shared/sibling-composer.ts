@@ -102,6 +102,8 @@ export class SiblingComposer {
    */
   #aside = 0;
   #asideSince = 0;
+  /** The actor whose counters it uses: those of the next one begin anew. */
+  #asideFor = 0;
   #guarded: GuardedActor | undefined = undefined;
   /** The most siblings a write left behind, since the start. */
   siblingsMost = 0;
@@ -227,11 +229,12 @@ export class SiblingComposer {
     const { identity, replica } = context;
     const knowsAll = identity.isContinued && replica.rowsReplaced === 0;
     if (knowsAll && isNews(vector, stamp)) return stamp;
-    const stale =
-      this.#asideSince !== replica.rowsReplaced || !isNews(vector, { ...stamp, actor: this.#aside });
+    const isSameStretch = this.#asideSince === replica.rowsReplaced && this.#asideFor === identity.actor;
+    const stale = !isSameStretch || !isNews(vector, { ...stamp, actor: this.#aside });
     if (this.#aside === 0 || stale) {
       this.#aside = drawActor(this.#random);
       this.#asideSince = replica.rowsReplaced;
+      this.#asideFor = identity.actor;
     }
     return { ...stamp, actor: this.#aside };
   }

@@ -184,3 +184,20 @@ describe('contexts a step behind', () => {
     cluster.finish();
   });
 });
+
+test('a node that loses rows twice in one run gives no dot twice, though its counters begin anew', () => {
+  const composer = new SiblingComposer(new Prng(1));
+  const identity = { actor: 1, isContinued: false };
+  const replica = { held: () => undefined, flushes: { of: () => STAMP_NONE }, rowsReplaced: 0 };
+  const own = { self: 'n1', limits: NODE_LIMITS_DEFAULT, tally: new NodeCounters(), identity, replica };
+  const context = { ...own, now: () => 0, wall: () => wall } as unknown as ComposerContext;
+  const writerOf = (counter: number): number => {
+    const stamp = { time: wall, logical: 0, actor: identity.actor, counter };
+    const row = composer.compose(context, rowKey, textBody('v'), CONTEXT_NONE, stamp, ['n1']);
+    return versionsOfRow(row).vector[0]!.actor;
+  };
+  const first = writerOf(0);
+  assert.equal(writerOf(1), first);
+  identity.actor = 2;
+  assert.notEqual(writerOf(0), first);
+});
