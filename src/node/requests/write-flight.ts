@@ -16,7 +16,8 @@
  * new lists.
  *
  * Under policy `siblings` the row is made of what this node holds and the write, and a replica makes it durable
- * here before it sends it: nobody else may know of a write that its own actor could forget.
+ * here before it sends it: nobody else may know of a write that its own actor could forget. A row that another replica has
+ * taken already (`guarded-flight.ts`) goes to this node and the rest at once.
  */
 
 import type { CodedError, ErrorCode } from '../../base/errors.ts';
