@@ -66,9 +66,14 @@ function takingTurns(hold: (section: () => Promise<void>) => Promise<void>): Wor
   });
 }
 
-/** Asks a limiter for one key until it refuses. */
-function askingLimiter(ask: (key: string) => Promise<boolean>): Work {
+/**
+ * Asks a limiter for one key until it refuses.
+ * @param closed how many connections of the client were closed so far. ioredis sends again, and does not say so, what was not
+ * answered on one: so that may be counted twice, as with Redis.
+ */
+function askingLimiter(closed: () => number, ask: (key: string) => Promise<boolean>): Work {
   return new Work(1, async (work, at) => {
+    const closedBefore = closed();
     let passed = 0;
     let hasFailed = false;
     for (let isPassed = true; isPassed; ) {
@@ -81,7 +86,8 @@ function askingLimiter(ask: (key: string) => Promise<boolean>): Work {
         await delay(5);
       }
     }
-    if (passed > allowed || (passed < allowed && !hasFailed)) work.fault = `${passed} of ${allowed} passed`;
+    const least = hasFailed ? 0 : closed() > closedBefore ? allowed - 1 : allowed;
+    if (passed > allowed || passed < least) work.fault = `${passed} of ${allowed} passed`;
   });
 }
 
@@ -97,6 +103,9 @@ describe('libraries that live by scripts', () => {
     cluster = await TestCluster.start({ flags: ['--partitions', '64', '--policy', 'PC/EC'] });
     client = new Cluster([0, 1, 2].map((index) => ({ host, port: cluster.respPort(index) })));
     client.on('error', () => {});
+    let closedCount = 0;
+    client.on('+node', (connection) => connection.on('close', () => closedCount++));
+    const closed = (): number => closedCount;
 
     const limiter = new RateLimiterRedis({
       storeClient: client,
@@ -104,7 +113,7 @@ describe('libraries that live by scripts', () => {
       duration: 600,
       keyPrefix: 'flexible',
     });
-    works['rate-limiter-flexible'] = askingLimiter(async (key) => {
+    works['rate-limiter-flexible'] = askingLimiter(closed, async (key) => {
       try {
         await limiter.consume(key);
         return true;
@@ -130,7 +139,7 @@ describe('libraries that live by scripts', () => {
     server = createServer(app).listen(0, host);
     await once(server, 'listening');
     const { port } = server.address() as AddressInfo;
-    works['rate-limit-redis with express-rate-limit'] = askingLimiter(async (key) => {
+    works['rate-limit-redis with express-rate-limit'] = askingLimiter(closed, async (key) => {
       const { status } = await fetch(`http://${host}:${port}/${key}`);
       if (status !== 200 && status !== 429) throw new Error(`status ${status}`);
       return status === 200;
