@@ -195,6 +195,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#hints = new HintHandler(this.#context, this.#hintBook, storage, wake);
     storage.onReopened = () => {
       forest.markRange(0, SLOT_COUNT);
+      this.#orphanMarks.storageReopened();
       this.#hintBook.recount();
       this.#diskLoss.storageReopened();
     };

@@ -6,8 +6,8 @@
  * when all have said that they hold them, or something later, are they dropped, some at a time. If a row is written
  * there meanwhile, all owners are asked again.
  *
- * 1. look: is there a row at all? Partitions not held here are marked at the start, when owners changed, and
- *    when a row of theirs is stored (`orphan-marks.ts`).
+ * 1. look: is there a row at all? Partitions not held here are marked at the start, when owners changed, when
+ *    storage may show other rows than before, and when a row of theirs is stored (`orphan-marks.ts`).
  * 2. prove: `RepairHandler.give` to every owner, one after the other, patiently. It needs phase `steady`, and all
  *    members to know that epoch: until then the old owners still count for writes.
  * 3. forget the partition's tombstone horizon, durably. From now on rows are missing here that nobody deleted: a
@@ -19,7 +19,7 @@
 import type { CodedError } from '../../base/errors.ts';
 import type { Storage, StorageEntry } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { peekStored } from '../../replica/stored-bytes.ts';
+import { damagedStored, peekStored } from '../../replica/stored-bytes.ts';
 import { type RowKey, rowKeySlot, slotStart } from '../../rows/key.ts';
 import { compareRowStamps, ROW_HEADER_BYTES } from '../../rows/row.ts';
 import type { OrphanMarks } from '../repair/orphan-marks.ts';
@@ -230,7 +230,7 @@ export class OrphanedRows {
   }
 
   #isAsRead(key: RowKey, value: Uint8Array): boolean {
-    const held = peekStored(this.#storage, key);
+    const held = peekStored(this.#storage, key) ?? damagedStored(this.#storage, key);
     if (held?.length !== value.length) return false;
     return held.length < ROW_HEADER_BYTES || compareRowStamps(held, value) === 0;
   }

@@ -46,6 +46,12 @@ export class OrphanMarks {
     this.#marked.add(partition);
   }
 
+  /** Storage may show rows that it did not: a damaged block may have said that they are dropped. */
+  storageReopened(): void {
+    for (let partition = 0; partition < this.#isHeld.length; partition++)
+      this.stored(partition << this.#shift);
+  }
+
   /** Changes with each row that is stored in a partition that is not held here. */
   arrivals(partition: number): number {
     return this.#arrivals[partition]!;

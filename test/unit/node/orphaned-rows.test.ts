@@ -385,4 +385,26 @@ describe('rows of others', () => {
     assert.equal(cellar.has(foreign.names[0]!), false);
     assert.equal(cellar.has(foreign.names[1]!), false);
   });
+
+  it('of which the engine gives no bytes go too', () => {
+    const cellar = new Cellar();
+    cellar.storage.entries.set(rowKeyOf(foreign.names[0]!), new Uint8Array(0));
+    cellar.storage.getError = new CodedError('corrupt', 'none', 'a value is damaged');
+    cellar.ticks(200);
+    for (let i = 0; i < 3; i++) cellar.given.shift()!.done(undefined);
+    cellar.ticks(20);
+    assert.equal(cellar.has(foreign.names[0]!), false);
+    assert.equal(cellar.strays.count, 0);
+  });
+
+  it('that damage in storage shows again are found without a restart', () => {
+    const cellar = new Cellar();
+    cellar.ticks(200);
+    assert.equal(cellar.marks.marked.size, 0);
+    cellar.storage.entries.set(rowKeyOf(foreign.names[0]!), bytesOf('dropped long ago'));
+    cellar.marks.storageReopened();
+    cellar.ticks(200);
+    assert.equal(cellar.strays.count, 1);
+    assert.equal(cellar.given[0]?.partition, foreign.partition);
+  });
 });
