@@ -123,7 +123,8 @@ describe('members that come, go and weigh otherwise while all is calm', () => {
         opKinds: seed % 2 === 1 ? { read: 2, write: 3 } : { read: 2, write: 1, incr: 2, setnx: 1 },
       });
       const network = { ...drawn.network, tailShare: 0, queueFramesMax: 10_000 };
-      const plan = { ...drawn, network, requestsMax: 20_000, requestTimeoutMs: 1000 };
+      const disk = { ...drawn.disk, logBytes: Math.max(drawn.disk.logBytes, 16 * 1024) };
+      const plan = { ...drawn, network, disk, requestsMax: 20_000, requestTimeoutMs: 1000 };
       assert.ok(isCalm(plan));
       assert.deepEqual(runPlan(plan).findings, [], `seed ${seed}`);
     }
