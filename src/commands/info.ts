@@ -6,6 +6,7 @@
  */
 
 import { byteString } from '../base/bytes.ts';
+import { CodedError } from '../base/errors.ts';
 import type { NodeFigures } from '../node/api/api.ts';
 import type { NodeStatus } from '../node/api/status.ts';
 import { VerbatimReply } from '../resp/value.ts';
@@ -20,7 +21,7 @@ import {
   replicationFields,
   siblingsFields,
 } from './info-status.ts';
-import { type KeyFigures, sampleKeys } from './key-sample.ts';
+import type { KeyFigures } from './key-sample.ts';
 import { keyspaceFields } from './keyspace.ts';
 import { REDIS_VERSION } from './versions.ts';
 
@@ -282,10 +283,9 @@ function info(call: Call): void {
 
   // Who asks for it by name waits for it; who asks for everything, as monitors do, must not hold up others.
   if (asked.has('keyspace')) {
-    keyCount.count(call.context, call.requestOptions, (error, keys) => {
-      if (error !== undefined) call.fail(error);
-      else sampleKeys(call.context, keys, answer);
-    });
+    keyCount.figures(call.context, call.requestOptions, (keys) =>
+      keys instanceof CodedError ? call.fail(keys) : answer(keys),
+    );
   } else if (isAll || isUsual) {
     keyCount.estimate(call.context, (keys) => (keys === undefined ? reply() : answer(keys)));
   } else reply();

@@ -8,6 +8,7 @@
  * is good for a while.
  */
 
+import type { CodedError } from '../base/errors.ts';
 import { type CountDone, REQUEST_DEFAULTS, type RequestOptions } from '../node/api/api.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import { type KeyFigures, type KeySources, sampleKeys } from './key-sample.ts';
@@ -24,6 +25,9 @@ const patienceMs = 250;
 /** Of more keys than this, what DBSIZE counted is good for so many times as long as it took. */
 const keysKept = 100_000;
 const keptFactor = 10;
+/** Of so many, a sample takes longer than to count them: it is good for a minute, and the next one is taken before, milliseconds. */
+const sampleGoodMs = 60_000;
+const sampleRenewedMs = 5000;
 
 /** Undefined as long as nothing is known. */
 type Told = (figures: KeyFigures | undefined) => void;
@@ -40,6 +44,8 @@ export class KeyCount {
   /** What DBSIZE counted, and until when it is good, monotonic milliseconds. */
   #kept: { readonly keys: number; readonly until: number } | undefined;
   #isRenewed = false;
+  /** The last sample of very many keys, and when it was begun, or the next one. */
+  #sample: { readonly figures: KeyFigures; at: number } | undefined;
   #flushes = 0;
 
   /** The keys there are when it is called, or shortly before that if they are very many. */
@@ -60,6 +66,36 @@ export class KeyCount {
     });
   }
 
+  /** The same, and how many of them expire. */
+  figures(
+    sources: KeySources,
+    options: RequestOptions,
+    done: (figures: KeyFigures | CodedError) => void,
+  ): void {
+    this.count(sources, options, (error, keys) => {
+      const sample = this.#sample;
+      const now = sources.node.monotonic();
+      if (error !== undefined) done(error);
+      else if (keys <= keysKept) sampleKeys(sources, keys, done);
+      else if (sample === undefined || now - sample.at >= sampleGoodMs) this.#takeSample(sources, keys, done);
+      else {
+        const { figures } = sample;
+        done({ ...figures, keys, expires: Math.round((figures.expires * keys) / figures.keys) });
+        if (now - sample.at < sampleRenewedMs) return;
+        sample.at = now;
+        this.#takeSample(sources, keys, () => {});
+      }
+    });
+  }
+
+  #takeSample(sources: KeySources, keys: number, done: (figures: KeyFigures) => void): void {
+    const [at, flushes] = [sources.node.monotonic(), this.#flushes];
+    sampleKeys(sources, keys, (figures) => {
+      if (flushes === this.#flushes) this.#sample = { figures, at };
+      done(figures);
+    });
+  }
+
   /** Tells at once, or after a moment, what can be known without holding up others. */
   estimate(sources: KeySources, told: Told): void {
     const isLong = this.#state === 'long' || (this.#figures?.keys ?? 0) > keysAtOnce;
@@ -74,6 +110,7 @@ export class KeyCount {
     this.#flushes++;
     this.#figures = { keys: 0, expires: 0, averageTtlMs: 0 };
     this.#kept = undefined;
+    this.#sample = undefined;
   }
 
   #begin(sources: KeySources): void {

@@ -192,7 +192,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
     syntax: '[section]...',
     order: 'free',
     differs:
-      'Only measured figures. Sections of Dure are `membership`, `hints`, `repair`, `horizon`, `dure` and `dure_members`, and fields of Dure in the sections of Redis begin with `dure_`; `replication` tells what each other member is known to lack. `keyspace` tells of the whole cluster. Up to 10,000 keys are counted at each call; of more, INFO tells the last count, which is made in the background while somebody asks, and before the first an estimate from a part of the slots (`INFO keyspace` counts). With more than 200 keys `expires` and `avg_ttl` are estimated from a sample. Times in `commandstats` include waiting for the quorum; from the 65th call on, one call in eight is timed.',
+      'Only measured figures. Sections of Dure are `membership`, `hints`, `repair`, `horizon`, `dure` and `dure_members`, and fields of Dure in the sections of Redis begin with `dure_`; `replication` tells what each other member is known to lack. `keyspace` tells of the whole cluster. Up to 10,000 keys are counted at each call; of more, INFO tells the last count, which is made in the background while somebody asks, and before the first an estimate from a part of the slots (`INFO keyspace` counts). With more than 200 keys `expires` and `avg_ttl` are estimated from a sample, which with more than 100,000 may be a minute old. Times in `commandstats` include waiting for the quorum; from the 65th call on, one call in eight is timed.',
   },
   {
     name: 'memory',

@@ -25,29 +25,35 @@ export function countRows(
   isCounted: IsCounted,
   ranges: readonly number[],
 ): RowCount {
-  const isAsked = new Uint8Array(0x1_0000);
-  for (let i = 0; i < ranges.length; i += 2) isAsked.fill(1, ranges[i], ranges[i + 1]);
   let [rows, uncounted, seen, added] = [0, 0, 0, 0];
   const { numbers } = tree.state.counts;
-  for (let prefix = 0; prefix < numbers.length; prefix++) rows += isAsked[prefix]! * numbers[prefix]!;
-  for (const memtable of memtables) {
-    for (const [prefix, count] of memtable.counts) rows += isAsked[prefix]! * count;
+  // No more than is asked for: INFO asks for the slot of each database, twice.
+  for (let i = 0; i < ranges.length; i += 2) {
+    for (let prefix = ranges[i]!; prefix < ranges[i + 1]!; prefix++) {
+      rows += numbers[prefix]!;
+      for (const { counts } of memtables) rows += counts.get(prefix) ?? 0;
+    }
   }
   const readsMax = sampleReads / memtables.length;
   for (const [i, memtable] of memtables.entries()) {
     uncounted += memtable.uncounted;
-    let left = Math.ceil(sampleRows / memtables.length);
+    let left = Math.min(memtable.uncounted, Math.ceil(sampleRows / memtables.length));
     const reads = tree.fileReads;
     for (let row = 0; row < memtable.size && left > 0 && tree.fileReads - reads < readsMax; row++) {
       if (memtable.isCounted(row)) continue;
       left--;
       seen++;
-      if (isAsked[prefixOf(memtable.keyOf(row))] === 1)
+      if (isIn(ranges, prefixOf(memtable.keyOf(row))))
         added += addedBy(row, memtables.slice(i), tree, isCounted);
     }
   }
   if (uncounted === 0) return { rows, isExact: true };
   return { rows: Math.max(0, Math.round(rows + (uncounted * added) / seen)), isExact: false };
+}
+
+function isIn(ranges: readonly number[], prefix: number): boolean {
+  for (let i = 0; i < ranges.length; i += 2) if (prefix < ranges[i + 1]!) return prefix >= ranges[i]!;
+  return false;
 }
 
 /** What a row of the first table adds to the count: 1, 0 or -1. @param memtables with what was written before it */

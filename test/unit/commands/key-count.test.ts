@@ -21,7 +21,7 @@ class FullNode extends FakeNode {
     if (this.isSilent) return;
     const half = SLOT_COUNT / 2;
     const keys = (to - from) * this.keysPerSlot - Math.max(0, to - Math.max(from, half)) * this.fewerLater;
-    this.now += keys / 1000;
+    this.now += Math.round(keys / 1000);
     done(undefined, keys);
   }
 }
@@ -102,6 +102,29 @@ describe('the number of keys', () => {
     facts.tick();
     assert.ok(answers.every(({ pending }) => !pending));
     assert.notEqual(client.ask('info'), 'pending', 'later ones do not wait again');
+  });
+
+  it('of very many does not wait for a sample in INFO keyspace, while there is one of the last minute', () => {
+    const node = new FullNode();
+    const { client } = fakeServer(node);
+    const expires = (): number => Number(/expires=(\d+)/.exec(client.ask('info keyspace'))?.[1]) / SLOT_COUNT;
+    // Wherever a scan begins, it finds the one key.
+    node.scan = (_cursor, _count, _options, done) =>
+      done(undefined, { cursor: 0, entries: [{ key: 'k', kind: 0 }] });
+    node.keysPerSlot = 25;
+    client.ask('set k v ex 1000');
+    assert.equal(expires(), 25);
+    client.ask('persist k');
+    node.keysPerSlot = 30;
+    node.now += 10_000;
+    assert.equal(expires(), 30, 'the share of before, of the keys of now');
+    assert.equal(expires(), 0, 'the next sample was taken meanwhile');
+    client.ask('set k v ex 1000');
+    node.now += 70_000;
+    assert.equal(expires(), 30, 'an old one is not told');
+    client.ask('flushall');
+    client.ask('set k v');
+    assert.equal(expires(), 0, 'nor one of before a flush');
   });
 
   it('of very many is good for a while in DBSIZE, but not after a flush', () => {
