@@ -66,6 +66,12 @@ export function repliesOf(operation: Operation): number {
   return commands[operation]('').length;
 }
 
+/** The key of an operation that has this number. */
+export function keyName(operation: Operation, number: number): string {
+  const name = commands[operation]('')[0]!.find((word) => word.endsWith(key))!;
+  return name.replace(key, String(number).padStart(keyDigits, '0'));
+}
+
 function placesOf(text: string, marker: string): number[] {
   const places: number[] = [];
   for (let at = text.indexOf(marker); at >= 0; at = text.indexOf(marker, at + marker.length)) places.push(at);

@@ -33,6 +33,8 @@ export interface LoadJob {
   readonly protocol: Protocol;
   /** Connections are dealt out to these in turn. */
   readonly targets: readonly Target[];
+  /** A connection asks only for keys that its node coordinates (`routes.ts`); otherwise for any. */
+  readonly isRouted: boolean;
   readonly operation: Operation;
   /** Each key once, and done; otherwise random keys for the time given. */
   readonly isOnce: boolean;

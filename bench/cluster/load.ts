@@ -15,6 +15,7 @@ import type { LoadJob, LoadMessage, LoadResult, Target } from './job.ts';
 import { Latencies } from './latency.ts';
 import { EtcdReplies, type ReplyReader, RespReplies } from './replies.ts';
 import { frame, frameType, Random32, Requests, values } from './requests.ts';
+import { routesOf } from './routes.ts';
 
 const receiveBytes = 64 * 1024;
 
@@ -76,8 +77,21 @@ class Run {
   }
 }
 
+/** Where a connection goes, and how it chooses keys. */
+interface Lane {
+  readonly target: Target;
+  readonly keyOf: (random: number) => number;
+}
+
+async function lanesOf({ job, keyOf }: Run): Promise<Lane[]> {
+  if (!job.isRouted) return job.targets.map((target) => ({ target, keyOf }));
+  const routes = await routesOf(job);
+  return routes.map(({ target, keys }) => ({ target, keyOf: (random) => keys[random % keys.length]! }));
+}
+
 class Connection {
   readonly #run: Run;
+  readonly #keyOf: Lane['keyOf'];
   readonly #requests: Requests;
   readonly #socket: Socket;
   readonly #replies: ReplyReader;
@@ -87,7 +101,8 @@ class Connection {
   #pending = 0;
   #blocked = false;
 
-  constructor(run: Run, target: Target, requests: Requests, opened: () => void) {
+  constructor(run: Run, { target, keyOf }: Lane, requests: Requests, opened: () => void) {
+    this.#keyOf = keyOf;
     this.#run = run;
     this.#requests = requests;
     const onReply = (error: string | undefined) => this.#reply(error);
@@ -159,7 +174,7 @@ class Connection {
       }
       this.#etcd.windowBytes -= needed;
     }
-    const bytes = this.#requests.next(count, this.#run.keyOf, this.#stream);
+    const bytes = this.#requests.next(count, this.#keyOf, this.#stream);
     this.#stream += 2 * count;
     this.#pending = count;
     this.#sentAt = performance.now();
@@ -179,8 +194,9 @@ class Connection {
   }
 }
 
-function open(run: Run, valuesShared: readonly Buffer[]): Promise<Connection[]> {
-  const { connections, targets, seed } = run.job;
+async function open(run: Run, valuesShared: readonly Buffer[]): Promise<Connection[]> {
+  const { connections, seed } = run.job;
+  const lanes = await lanesOf(run);
   const count = run.job.isOnce ? Math.min(connections, run.job.keys) : connections;
   return new Promise((resolve) => {
     let waiting = count;
@@ -190,10 +206,11 @@ function open(run: Run, valuesShared: readonly Buffer[]): Promise<Connection[]> 
       if (waiting === 0) resolve(all);
     };
     for (let index = 0; index < count; index += 1) {
-      const target = targets[index % targets.length]!;
+      const lane = lanes[index % lanes.length]!;
+      const { target } = lane;
       const random = new Random32(seed * 7919 + index * 104_729 + 1);
       const requests = new Requests(run.job, valuesShared, random, `${target.host}:${target.port}`);
-      all.push(new Connection(run, target, requests, opened));
+      all.push(new Connection(run, lane, requests, opened));
     }
   });
 }

@@ -38,6 +38,8 @@ const usage = `npm run bench -- [options]
   --seconds S          measured time of each (default 6)
   --quick              2 rounds of 2 seconds
   --connections N      (default 64)
+  --routed             each request goes to the node of Dure that coordinates its key, as with a
+                       client of Redis Cluster (default: to any node)
   --keys N             distinct keys (default 100000)
   --value-bytes N      (default 1024)
   --generator NAME     for row 4: redis-benchmark (default where installed) or own
@@ -63,6 +65,7 @@ interface Options {
   readonly rounds: number;
   readonly measureMs: number;
   readonly connections: number;
+  readonly isRouted: boolean;
   readonly keys: number;
   readonly valueBytes: number;
   readonly ownGenerator: boolean;
@@ -92,6 +95,7 @@ function readOptions(installed: ReadonlySet<string>): Options {
       seconds: { type: 'string' },
       quick: { type: 'boolean', default: false },
       connections: { type: 'string', default: '64' },
+      routed: { type: 'boolean', default: false },
       keys: { type: 'string', default: '100000' },
       'value-bytes': { type: 'string', default: '1024' },
       generator: { type: 'string', default: 'redis-benchmark' },
@@ -123,6 +127,7 @@ function readOptions(installed: ReadonlySet<string>): Options {
     rounds: whole(values.rounds ?? (values.quick ? '2' : '5'), 'rounds'),
     measureMs: Number(values.seconds ?? (values.quick ? '2' : '6')) * 1000,
     connections: whole(values.connections, 'connections'),
+    isRouted: values.routed,
     keys: whole(values.keys, 'keys'),
     valueBytes: whole(values['value-bytes'], 'value-bytes'),
     ownGenerator: values.generator === 'own' || !installed.has('redis-benchmark'),
@@ -226,7 +231,9 @@ class Bench {
     const { protocol, targets, waitReplicas } = system;
     const warmUpMs = round === 0 ? 3000 : 1000;
     const common = { protocol, targets, waitReplicas, connections, keys, valueBytes, isOnce: false };
-    return { ...common, operation, pipeline, warmUpMs, measureMs, seed: round + 1 };
+    // The others are asked at one place anyway.
+    const isRouted = this.#options.isRouted && (system.name === 'dure' || system.name === 'before');
+    return { ...common, isRouted, operation, pipeline, warmUpMs, measureMs, seed: round + 1 };
   }
 
   /** Where keys will be read, sets each once and reads it once at each node. Then a warm-up with each work: V8 compiles its code. */
@@ -234,7 +241,7 @@ class Bench {
     const read = workloads.find(({ operation }) => fillingOf(operation) !== undefined);
     for (const system of systems) {
       if (read !== undefined) {
-        const reading = { ...(await this.#job(system, read, 0)), pipeline: 4, isOnce: true };
+        const reading = { ...(await this.#job(system, read, 0)), pipeline: 4, isOnce: true, isRouted: false };
         const filling: LoadJob = { ...reading, operation: fillingOf(read.operation)! };
         for (const job of [filling, ...system.targets.map((target) => ({ ...reading, targets: [target] }))]) {
           const { errors, firstError } = await this.#load.perform(job);

@@ -178,6 +178,14 @@ export function cpuTime(processes: readonly Started[]): CpuTime | undefined {
   }
 }
 
+/** Resident memory of a process, now and at most since it began. @throws where there is no /proc */
+export function memoryOf({ child }: Started): { readonly bytes: number; readonly bytesMost: number } {
+  const status = readFileSync(`/proc/${child.pid}/status`, 'latin1');
+  const bytesOf = (name: string): number =>
+    Number(new RegExp(`^${name}:\\s+(\\d+) kB`, 'm').exec(status)?.[1]) * 1024;
+  return { bytes: bytesOf('VmRSS'), bytesMost: bytesOf('VmHWM') };
+}
+
 /** Processor time of the processes by kind of thread, in milliseconds; empty where there is no /proc. */
 export function threadTimes(processes: readonly Started[]): Map<string, number> {
   const times = new Map<string, number>();

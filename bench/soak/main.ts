@@ -15,7 +15,7 @@ import { parseArgs } from 'node:util';
 import { Prng } from '../../src/base/prng.ts';
 import { startNodes } from '../cluster/dure-nodes.ts';
 import { Latencies, type Latency } from '../cluster/latency.ts';
-import { endAll, type Started } from '../cluster/processes.ts';
+import { endAll, memoryOf, type Started } from '../cluster/processes.ts';
 import { timeChart } from './chart.ts';
 
 const { values: flags } = parseArgs({
@@ -121,11 +121,6 @@ interface Sample {
   readonly liveBytes: number;
 }
 
-function residentBytes(pid: number): number {
-  const pages = /^VmRSS:\s+(\d+) kB/m.exec(readFileSync(`/proc/${pid}/status`, 'latin1'));
-  return Number(pages?.[1] ?? Number.NaN) * 1024;
-}
-
 /** Whatever ends the run before its time. */
 const cut = new AbortController();
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
@@ -169,7 +164,7 @@ async function run(directory: string, samples: Sample[]): Promise<void> {
       failed,
       error,
       loopDelayMs: metric('nodejs_eventloop_delay_seconds\\{quantile="1"\\}') * 1000,
-      residentBytes: residentBytes(processes[0]!.child.pid!),
+      residentBytes: memoryOf(processes[0]!).bytes,
       engineBytes: metric('dure_storage_memory_bytes'),
       heapBytes: metric('nodejs_heap_used_bytes'),
       diskBytes: metric('dure_storage_disk_bytes'),

@@ -12,12 +12,14 @@ import { parseOutput } from '../../../bench/cluster/redis-benchmark.ts';
 import { EtcdReplies, type ReplyReader, RespReplies } from '../../../bench/cluster/replies.ts';
 import { comparisons, type Measurement } from '../../../bench/cluster/report.ts';
 import { frame, frameType, Random32, Requests, values } from '../../../bench/cluster/requests.ts';
+import { SLOT_COUNT, slotOf } from '../../../src/ring/slots.ts';
 
 const job: LoadJob = {
   protocol: 'resp',
   targets: [],
   operation: 'set',
   isOnce: false,
+  isRouted: false,
   waitReplicas: 0,
   connections: 1,
   pipeline: 1,
@@ -149,6 +151,51 @@ test('a job that takes each key once does so, and waits for no replicas after a 
   } finally {
     load.end();
     server.close();
+  }
+});
+
+test('a routed job asks each node for the keys of its slots', async () => {
+  const ports: number[] = [];
+  const slots: number[][] = [[], []];
+  const half = SLOT_COUNT / 2;
+  const range = (at: number): string =>
+    `*3\r\n:${at * half}\r\n:${(at + 1) * half - 1}\r\n*2\r\n$9\r\n127.0.0.1\r\n:${ports[at]}\r\n`;
+  const servers = slots.map((asked) =>
+    createServer((socket) => {
+      socket.on('error', () => {});
+      socket.setEncoding('latin1').on('data', (text: string) => {
+        for (const command of text.split(/^\*\d+\r\n/m).slice(1)) {
+          const key = /num:\d{12}/.exec(command)?.[0];
+          if (key !== undefined) asked.push(slotOf(key));
+          if (command.includes('SLOTS')) socket.write(`*2\r\n${range(0)}${range(1)}`);
+          else socket.write(key === undefined ? "-ERR unknown command 'that'\r\n" : ':1\r\n');
+        }
+      });
+    }),
+  );
+  const load = new LoadGenerator();
+  try {
+    for (const server of servers) {
+      await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+      ports.push((server.address() as AddressInfo).port);
+    }
+    const targets = ports.map((port) => ({ host: '127.0.0.1', port }));
+    await load.perform({
+      ...job,
+      targets,
+      operation: 'incr',
+      isRouted: true,
+      connections: 2,
+      pipeline: 8,
+      measureMs: 50,
+    });
+    assert.deepEqual(
+      slots.map((asked) => [...new Set(asked.map((slot) => Math.floor(slot / half)))]),
+      [[0], [1]],
+    );
+  } finally {
+    load.end();
+    for (const server of servers) server.close();
   }
 });
 
