@@ -472,6 +472,7 @@ export const HUNTS: readonly Hunt[] = [
   { bug: 'log-not-synced', bias: { ...ENGINE, faultKinds: ['power'] }, seedsMax: 60 },
   { bug: 'names-not-synced', bias: { ...ENGINE, faultKinds: ['power'] }, seedsMax: 60 },
   { bug: 'live-values-uncounted', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
+  { bug: 'log-memory-reused', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
   { bug: 'cache-name-reused', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
 ];
 

@@ -70,6 +70,17 @@ export const ENGINE_BUGS: readonly PlantedBug[] = [
     ],
   },
   {
+    name: 'log-memory-reused',
+    bug: 'a new log is written in the memory of the one before, whose rows are still read there',
+    patches: [
+      {
+        file: 'src/engine/commit-log.ts',
+        sound: 'this.#memory = { bytes: new Uint8Array(0), base: 0 };',
+        broken: 'this.#memory = { bytes: this.#memory.bytes, base: 0 };',
+      },
+    ],
+  },
+  {
     name: 'cache-name-reused',
     bug: 'blocks of a file that is gone are taken for those of a new one',
     patches: [
