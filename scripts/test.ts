@@ -114,8 +114,8 @@ const long = [
 ];
 
 /** Integration tests whose load takes the whole machine, or that judge how long something takes: nothing runs beside them. */
-const alone = ['autoscale', 'churn', 'cluster-clients', 'drain', 'kill-five', 'kubernetes'].map((name) =>
-  join('test', 'integration', `${name}.test.ts`),
+const alone = ['autoscale', 'churn', 'cluster-clients', 'drain', 'kill', 'kill-five', 'kubernetes'].map(
+  (name) => join('test', 'integration', `${name}.test.ts`),
 );
 
 function stepsOf(all: readonly string[]): Step[] {

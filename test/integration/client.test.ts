@@ -150,11 +150,12 @@ describe('the client and a cluster of three', async () => {
       })();
       let checked = 0;
       while (isWriting) {
+        const askedAt = performance.now();
         const value = await client.get('near');
-        const gotAt = performance.now();
         const replacedAt = confirmedAt[value! + 1];
         // R + W > N: a read sees each write that was confirmed before it began.
-        if (replacedAt !== undefined) assert.ok(gotAt - replacedAt < ttlMs + 50, `${gotAt - replacedAt} ms`);
+        if (replacedAt !== undefined)
+          assert.ok(askedAt - replacedAt < ttlMs + 50, `${askedAt - replacedAt} ms`);
         checked += 1;
         await delay(1);
       }

@@ -117,9 +117,12 @@ function checkAlone(told: readonly Told[]): void {
   for (const [id, events] of byId) {
     const spans = events
       .filter(({ what }) => what === 'begins')
-      .map(({ worker, at }) => {
-        const end = events.find((each) => each.worker === worker && each.what === 'ends' && each.at >= at);
-        return { worker, from: at, to: end?.at ?? at };
+      .map((begins) => {
+        const { worker, at } = begins;
+        // Who lost its lock in the middle may begin the job once more.
+        const own = events.filter((each) => each.worker === worker);
+        const next = own[own.indexOf(begins) + 1];
+        return { worker, from: at, to: next?.what === 'ends' ? next.at : at };
       })
       .sort((a, b) => a.from - b.from);
     for (const [i, { from }] of spans.entries()) {

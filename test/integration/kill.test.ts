@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { after, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
 import { TestCluster } from '../support/cluster.ts';
-import { delay } from '../support/wait.ts';
+import { delay, until } from '../support/wait.ts';
 
 function clientOf(cluster: TestCluster, index: number): Redis {
   const client = new Redis({
@@ -108,8 +108,7 @@ describe('kill -9', () => {
     const { cluster, clients } = await clusterWith();
     const load = new Load([clients[0]!, clients[1]!], 5);
     await delay(1500);
-    const before = load.acknowledged.length;
-    assert.ok(before > 100, `${before} writes before the kill`);
+    await until(() => load.acknowledged.length > 100, 'a hundred writes');
 
     const killedAt = performance.now();
     await cluster.kill(2);
@@ -147,12 +146,12 @@ describe('kill -9', () => {
       const { cluster, clients } = await clusterWith(['--durability', durability]);
       const load = new Load(clients, 3);
       await delay(1500);
+      await until(() => load.acknowledged.length > 100, 'a hundred writes');
       // The children first and at once, then their parent.
       for (const { pid } of cluster.file().nodes) process.kill(pid, 'SIGKILL');
       cluster.dev.child.kill('SIGKILL');
       await cluster.dev.finished();
       await load.stop();
-      assert.ok(load.acknowledged.length > 100, `${load.acknowledged.length} writes`);
       await cluster.startAgain();
       const again = clientOf(cluster, 1);
       ends.push(() => again.disconnect());

@@ -67,9 +67,10 @@ async function talk(chats: readonly Chat[], round: string): Promise<void> {
   for (const { heard } of chats) assert.equal(new Set(heard).size, heard.length, 'nothing comes twice');
 }
 
-/** Waits until the clients are connected and subscribed again: until then messages are lost. */
+let tries = 0;
+
+/** Waits until the clients are connected and subscribed, to each of their channels: until then messages are lost. */
 async function untilTalking(chats: readonly Chat[]): Promise<void> {
-  let tries = 0;
   const isHeard = async (): Promise<boolean> => {
     const words = chats.map((_, at) => `try ${tries} of ${at}`);
     tries++;
@@ -77,7 +78,12 @@ async function untilTalking(chats: readonly Chat[]): Promise<void> {
     await delay(100);
     return chats.every(({ heard }) => words.every((said) => heard.includes(said)));
   };
-  await until(isHeard, 'all are subscribed again', 30_000);
+  await until(isHeard, 'all are subscribed', 30_000);
+  const isSeen = async (): Promise<boolean> => {
+    const seen = await Promise.all(chats.map(({ server }) => server.fetchSockets().catch(() => [])));
+    return seen.every(({ length }) => length === chats.length);
+  };
+  await until(isSeen, 'all answer each other', 30_000);
 }
 
 describe('libraries for publish and subscribe', () => {
@@ -148,6 +154,8 @@ describe('libraries for publish and subscribe', () => {
     void (async () => {
       for await (const { data } of stream) news.push(data?.news);
     })();
+    await untilTalking(chats);
+    await untilTalking(sharded);
   });
 
   for (const round of ['first', 'after the death of a node']) {

@@ -44,6 +44,13 @@ describe('streams', () => {
   it('wake all who wait for the next entry', async () => {
     const readers = [0, 1, 1, 2].map(connect);
     const reads = readers.map((reader) => reader.xread('BLOCK', 20_000, 'STREAMS', 'news', '$'));
+    for (const [index, count] of [1, 2, 1].entries()) {
+      const looker = connect(index);
+      const isWaiting = async (): Promise<boolean> =>
+        (await looker.info('clients')).includes(`blocked_clients:${count}\r\n`);
+      await until(isWaiting, `${count} wait at node ${index}`);
+    }
+    // They count as waiting while they look which entry is the last.
     await delay(300);
     const id = await connect(2).xadd('news', '*', 'title', 'rain');
     for (const read of reads) assert.deepEqual(await read, [['news', [[id, ['title', 'rain']]]]]);

@@ -21,13 +21,14 @@ def work():
                 if not inside.acquire(blocking=False):
                     print("two at once", flush=True)
                     return
-                client.incr("turns:python")
-                inside.release()
+                try:
+                    client.incr("turns:python")
+                finally:
+                    inside.release()
             print("turn", flush=True)
         except redis.RedisError:
             # The node died, or the lock ended while nobody could be asked.
-            if inside.locked():
-                inside.release()
+            pass
 
 
 threads = [threading.Thread(target=work) for _ in range(3)]
