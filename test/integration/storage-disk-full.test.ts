@@ -52,3 +52,20 @@ it('disk full: writes fail clearly, reads go on, and it recovers by itself', asy
   assert.equal(report.loss, undefined);
   assert.deepEqual(report.events, ['storage-full', 'storage-space-back']);
 });
+
+it('disk full: data of an earlier release is not converted, stays as it is, and is once there is space', async (context) => {
+  const directory = await mkdtemp(join(tmpdir(), 'dure-full-'));
+  context.after(() => rm(directory, { recursive: true, force: true }));
+  const script = join(import.meta.dirname, '../support/convert-full.ts');
+  const output = onSmallDisk(directory, '"$1" "$2" "$0"', [process.execPath, script]);
+  if (output === undefined) {
+    context.skip('no small file system can be mounted here');
+    return;
+  }
+  const { code, message, before, after, later, missing, events } = JSON.parse(output);
+  assert.equal(code, 'storage-full');
+  assert.match(message, /no space for a copy .*about \d MB.*nothing was changed.*they fill this node again/);
+  assert.deepEqual(after, before);
+  assert.deepEqual([later, missing], [undefined, 0]);
+  assert.deepEqual(events, ['storage-conversion-began', 'storage-converted']);
+});

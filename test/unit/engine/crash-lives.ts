@@ -7,6 +7,7 @@ import assert from 'node:assert/strict';
 import { type ByteString, byteString, bytesOf } from '../../../src/base/bytes.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
 import type { Prng } from '../../../src/base/prng.ts';
+import { parseFileName } from '../../../src/engine/file-output.ts';
 import type { Durability } from '../../../src/ports/storage.ts';
 import { EngineWorld } from './engine-world.ts';
 
@@ -138,6 +139,32 @@ function live(world: EngineWorld, witness: Witness, { steps, how, alwaysShare, b
   if (world.engine.loss !== undefined) return false;
   witness.check(must);
   return true;
+}
+
+/**
+ * One story again and again, ended one step of the disk later each time.
+ * @returns the types of files that were made, and of those that were removed, before the last end
+ */
+export function everyStep(
+  seed: number,
+  stepCount: number,
+  how: Fate['how'],
+): { made: string[]; removed: string[] } {
+  const seen = new Set<string>();
+  let names: string[] = [];
+  for (let steps = 0; steps < stepCount; steps++) {
+    const world = new EngineWorld(seed, { logBytes, largeBytes });
+    try {
+      live(world, new Witness(world), { steps, how });
+    } catch (error) {
+      throw new Error(`at step ${steps}`, { cause: error });
+    }
+    names = [...world.volume.files().keys()];
+    for (const name of names) seen.add(name);
+  }
+  const typesOf = (files: Iterable<string>): string[] =>
+    [...new Set([...files].flatMap((name) => parseFileName(name)?.type ?? []))].sort();
+  return { made: typesOf(seen), removed: typesOf(seen.difference(new Set(names))) };
 }
 
 /** Some lives for each seed. @returns the share of those after which the engine said that something is lost */

@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import { loadWithBug } from '../../../sim/bugs/load.ts';
 import type { SimVolume } from '../../../sim/disk-volume.ts';
 import { seed } from '../../support/seed.ts';
-import { lives } from './crash-lives.ts';
+import { everyStep, lives } from './crash-lives.ts';
 
 const runs = Number(process.env.DURE_TEST_RUNS ?? 25);
 
@@ -34,6 +34,13 @@ describe('engine and crashes', () => {
     }));
     assert.equal(losses, 0);
   });
+
+  for (const how of ['kill', 'power'] as const) {
+    it(`holds them whichever step is the last, through flushes, merges and cleaning: ${how}`, () => {
+      const all = ['cold', 'keys', 'log'];
+      assert.deepEqual(everyStep(1, 600, how), { made: all, removed: all });
+    });
+  }
 
   it('refuses writes while the disk is full, and goes on when it is not', () => {
     lives(seed, runs, (prng) => ({

@@ -1,0 +1,58 @@
+/**
+ * Converts a database of an earlier release on a disk without space for the copy, and once more when there is some.
+ * `node convert-full.ts DIRECTORY`, where DIRECTORY is a file system of its own of about 48 MiB.
+ * Prints what happened as one line of JSON.
+ */
+
+import { readdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { convert } from '../../src/adapters/leveldb/convert.ts';
+import { LevelDbReader } from '../../src/adapters/leveldb/database.ts';
+import { SecureRandom } from '../../src/adapters/random.ts';
+import { DiskStorage } from '../../src/adapters/storage-disk.ts';
+import type { CodedError } from '../../src/base/errors.ts';
+import { Prng } from '../../src/base/prng.ts';
+import { makeLevelDb } from './leveldb.ts';
+
+const directory = process.argv[2]!;
+const dataDir = join(directory, 'data');
+const ballast = join(directory, 'ballast');
+const prng = new Prng(1);
+const random = new SecureRandom();
+const events: string[] = [];
+const log = { write: (_level: string, event: string) => void events.push(event) };
+
+const rows = Array.from({ length: 2000 }, (_, i) => ({
+  key: `key ${1000 + i}`,
+  value: Uint8Array.from({ length: 2000 }, () => prng.u32()),
+}));
+await makeLevelDb(dataDir, rows, false);
+const database = await LevelDbReader.open(dataDir);
+const converted = (): Promise<CodedError | undefined> =>
+  convert({ dataDir, database, random, log, isCounted: () => true, mayLack: false }).then(
+    () => undefined,
+    (error: CodedError) => error,
+  );
+
+const { bavail, bsize } = statfsSync(directory);
+writeFileSync(ballast, new Uint8Array(bavail * bsize - 1024 * 1024));
+const before = readdirSync(dataDir);
+const refusal = await converted();
+const after = readdirSync(dataDir);
+rmSync(ballast);
+const later = await converted();
+await database.close();
+
+const storage = new DiskStorage(dataDir, { random, log, durability: 'always' });
+const missing = rows.filter(({ key, value }) => !Buffer.from(value).equals(storage.get(key) ?? Buffer.of()));
+await new Promise((resolve) => storage.close(resolve));
+const report = {
+  code: refusal?.code,
+  message: refusal?.message,
+  before,
+  after,
+  later,
+  missing: missing.length,
+  events,
+};
+process.stdout.write(`${JSON.stringify(report)}\n`);
