@@ -67,10 +67,8 @@ export const largeLogs = 8;
 /** What frees most space: cleaning, or a merge if it is key tables in which most is dead. */
 export function nextCleaning(tree: Tree, logBytes: number): Work | undefined {
   const { state } = tree;
-  const deadInTables = tree.tableBytes - state.liveTableBytes;
-  let deadValues = 0;
-  for (const file of state.valueFiles.values()) deadValues += file.deadBytes;
-  if (deadInTables > deadValues) {
+  const { inTables, inValues } = tree.bytesDead;
+  if (inTables > inValues) {
     const window = mergeBegun(state.runs) ?? { first: 0, count: state.runs.length };
     return state.runs.length > 1 ? { kind: 'merge', window } : undefined;
   }

@@ -295,6 +295,7 @@ export class EngineStorage implements Storage {
   }
 
   figures(): StorageFigures {
+    const { inTables, inValues } = this.#tree.bytesDead;
     return {
       bytesMemory:
         this.#tree.bytesMemory + this.#rows.bytes + this.#log.bytesWaiting + this.#logBytesInMemory(),
@@ -305,6 +306,7 @@ export class EngineStorage implements Storage {
       full: this.#log.bytesRefused > 0,
       files: {
         bytesLive: this.#tree.state.liveBytes + this.#logBytesInMemory(),
+        bytesDead: Math.max(0, Math.round(inTables + inValues)),
         gets: this.#gets,
         getsFromFiles: this.#getsFromFiles,
         bytesTaken: this.#log.bytesTaken,

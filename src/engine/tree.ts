@@ -223,6 +223,13 @@ export class Tree implements TableHost {
     return this.state.runs.reduce((sum, run) => sum + run.bytes, 0);
   }
 
+  /** What the files hold that was replaced or deleted. */
+  get bytesDead(): { readonly inTables: number; readonly inValues: number } {
+    let inValues = 0;
+    for (const file of this.state.valueFiles.values()) inValues += file.deadBytes;
+    return { inTables: this.tableBytes - this.state.liveTableBytes, inValues };
+  }
+
   get bytesMemory(): number {
     let bytes = this.blocks.bytes;
     for (const { tables } of this.state.runs) for (const table of tables) bytes += table.bytesMemory;

@@ -144,6 +144,11 @@ const nodeGauges: readonly Read<NodeFigures>[] = [
     'Keys and values on disk that are there still, unpacked',
     (f) => f.storage.files?.bytesLive ?? 0,
   ],
+  [
+    'dure_storage_dead_bytes',
+    'Bytes on disk of what was replaced or deleted',
+    (f) => f.storage.files?.bytesDead ?? 0,
+  ],
 ];
 
 const moveCounters: readonly Read<MoveFigures>[] = [

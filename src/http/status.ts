@@ -62,15 +62,28 @@ export const STATUS_SCHEMA: object = objectSchema(
       onRebuilding: WHOLE,
       strays: WHOLE,
     }),
-    storage: objectSchema({
-      engine: TEXT,
-      durable: FLAG,
-      state: wordSchema('ok', 'full', 'failed'),
-      failure: TEXT,
-      bytesMemory: WHOLE,
-      bytesDisk: WHOLE,
-      rowsDamaged: WHOLE,
-    }),
+    storage: objectSchema(
+      {
+        engine: TEXT,
+        durable: FLAG,
+        state: wordSchema('ok', 'full', 'failed'),
+        failure: TEXT,
+        bytesMemory: WHOLE,
+        bytesDisk: WHOLE,
+        rowsDamaged: WHOLE,
+      },
+      {
+        files: objectSchema({
+          bytesLive: WHOLE,
+          bytesDead: WHOLE,
+          gets: WHOLE,
+          getsFromFiles: WHOLE,
+          bytesTaken: WHOLE,
+          bytesWritten: WHOLE,
+          stalls: WHOLE,
+        }),
+      },
+    ),
   },
   {
     change: objectSchema({

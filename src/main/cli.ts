@@ -139,6 +139,7 @@ function statusCommand(): Command {
   const command = addSeedOptions(new Command('status'))
     .description('how the cluster is: every node, what is wrong, and what to do')
     .option('--json', 'for programs')
+    .option('--storage', 'of each node: live and dead bytes, amplification, cache hits, stalls')
     .option('--watch [seconds]', `again and again, every ${watchSecondsDefault} seconds`)
     .option('--check', 'exit code 2 unless all is well');
   return command.action(async (options: Given) => {
@@ -154,6 +155,7 @@ function statusCommand(): Command {
     process.exitCode = await runStatus({
       ...seedOptionsOf(options),
       json: options.json === true,
+      storage: options.storage === true,
       check: options.check === true,
       watchSeconds: seconds,
     });

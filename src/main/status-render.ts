@@ -7,6 +7,7 @@
 
 import { bytesWords, countWords, durationWords, plural } from '../base/words.ts';
 import type { StatusAnswer } from '../http/status.ts';
+import type { FileFigures } from '../ports/storage.ts';
 import type { MemberState } from '../topology/member-state.ts';
 import { copiesWords } from './node-view.ts';
 import type { ClusterView, NodeView, Opinion, SharedReason } from './status-view.ts';
@@ -15,6 +16,8 @@ export interface RenderOptions {
   /** Columns of the terminal; Infinity for no limit. */
   readonly width: number;
   readonly color: boolean;
+  /** The table tells of the nodes' storage, in place of what they think of each other. */
+  readonly storage?: boolean;
 }
 
 type Tone = 'plain' | 'good' | 'warn' | 'bad' | 'dim' | 'bold';
@@ -51,8 +54,15 @@ const reasonsMax = 12;
 const textWidthMax = 100;
 const textWidthMin = 30;
 
-const columns: readonly Column[] = [
-  { title: 'NODE', right: false, worth: 100, cell: ({ id }) => ({ text: id, tone: 'bold' }) },
+const nodeColumn: Column = {
+  title: 'NODE',
+  right: false,
+  worth: 100,
+  cell: ({ id }) => ({ text: id, tone: 'bold' }),
+};
+
+const clusterColumns: readonly Column[] = [
+  nodeColumn,
   { title: 'ZONE', right: false, worth: 10, cell: ({ zone }) => ({ text: zone, tone: 'plain' }) },
   { title: 'STATE', right: false, worth: 99, cell: stateCell },
   { title: 'OTHERS SAY', right: false, worth: 90, cell: ({ others }) => opinionCell(others) },
@@ -67,13 +77,49 @@ const columns: readonly Column[] = [
   { title: 'STORAGE', right: false, worth: 50, cell: storageCell },
 ];
 
-const legend =
+const clusterLegend =
   'keeps: rows it holds for members that are away. is owed: rows the others hold for it. lag: age of the oldest ' +
   'write it is known to lack. horizon: how long ago the traces of deleted keys were last collected.';
 
+const storageColumns: readonly Column[] = [
+  nodeColumn,
+  { title: 'STORAGE', right: false, worth: 99, cell: storageCell },
+  filesColumn('LIVE', 90, ({ bytesLive }) => bytesWords(bytesLive)),
+  filesColumn('DEAD', 80, ({ bytesDead }) => bytesWords(bytesDead)),
+  filesColumn('WRITTEN', 50, ({ bytesWritten, bytesTaken }) =>
+    bytesTaken === 0 ? undefined : `${(bytesWritten / bytesTaken).toFixed(1)} x`,
+  ),
+  filesColumn('HITS', 60, ({ gets, getsFromFiles }) =>
+    gets === 0 ? undefined : `${Math.floor((100 * (gets - getsFromFiles)) / gets)} %`,
+  ),
+  filesColumn('STALLS', 70, ({ stalls }) => countWords(stalls)),
+];
+
+const storageLegend =
+  'live: keys and values that are there, unpacked. dead: bytes on disk of what was replaced or deleted. Since the ' +
+  'node started, written: bytes to disk for each that it was given; hits: reads that needed no file; stalls: how ' +
+  'often writes were stopped for the disk.';
+
+/** @param textOf undefined where there is nothing to tell */
+function filesColumn(
+  title: string,
+  worth: number,
+  textOf: (files: FileFigures) => string | undefined,
+): Column {
+  const cell = ({ answer }: NodeView): Cell => {
+    const files = answer?.storage.files;
+    const text = files && textOf(files);
+    return text === undefined ? none : { text, tone: 'plain' };
+  };
+  return { title, right: true, worth, cell };
+}
+
 /** The whole picture. Ends with a newline. */
 export function renderCluster(view: ClusterView, options: RenderOptions): string {
-  const shown = columnsFor(view, options.width);
+  const [columns, legend] = options.storage
+    ? [storageColumns, storageLegend]
+    : [clusterColumns, clusterLegend];
+  const shown = columnsFor(view, columns, options.width);
   const paint = options.color ? painted : unpainted;
   const textWidth = Math.max(textWidthMin, Math.min(textWidthMax, options.width));
   const lines = [...wrapped(headline(view), textWidth), '', ...tableLines(view, shown, paint), ''];
@@ -117,7 +163,7 @@ function headline(view: ClusterView): string {
 
 // The table.
 
-function columnsFor(view: ClusterView, width: number): readonly Column[] {
+function columnsFor(view: ClusterView, columns: readonly Column[], width: number): readonly Column[] {
   let shown = columns;
   while (shown.length > 2 && widthOf(view, shown) > width) {
     const least = shown.reduce((one, other) => (other.worth < one.worth ? other : one));

@@ -14,6 +14,8 @@ import { type ClusterView, clusterView } from './status-view.ts';
 
 export interface StatusOptions extends SeedOptions {
   readonly json: boolean;
+  /** See `RenderOptions`. */
+  readonly storage?: boolean;
   /** Exit code 2 unless all is well. */
   readonly check: boolean;
   /** Look again every so many seconds; undefined: once. */
@@ -57,7 +59,8 @@ async function lookOnce(
   if (options.json) {
     out.write(`${JSON.stringify(jsonOf(view), undefined, watched ? 0 : 2)}\n`);
   } else {
-    const text = renderCluster(view, { width: widthOf(out), color: isColored(out, options.environment) });
+    const { storage = false, environment } = options;
+    const text = renderCluster(view, { width: widthOf(out), color: isColored(out, environment), storage });
     const time = watched ? `${new Date().toISOString()}\n` : '';
     out.write(`${clears ? clearScreen : ''}${time}${text}${watched && !clears ? '\n' : ''}`);
   }

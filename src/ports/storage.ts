@@ -47,10 +47,12 @@ export interface RangeQuery {
 
 export const VALUE_HEAD_BYTES = 32;
 
-/** What an engine with files of its own tells besides. Bytes and counts since start, but for `bytesLive`. */
+/** What an engine with files of its own tells besides. Bytes and counts since start, but for `bytesLive` and `bytesDead`. */
 export interface FileFigures {
   /** Keys and values that are there, unpacked, and logs that are not flushed: what `bytesDisk` is held against. */
   readonly bytesLive: number;
+  /** Bytes on disk of what was replaced or deleted: merging and cleaning free them. */
+  readonly bytesDead: number;
   /** Rows asked for one by one, and those for which a file had to be read. */
   readonly gets: number;
   readonly getsFromFiles: number;

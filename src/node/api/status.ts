@@ -9,6 +9,7 @@
  * `dure status`, INFO and the metrics all show this one value. Names are stable: add, never change.
  */
 
+import type { FileFigures } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { MemberState } from '../../topology/member-state.ts';
 import type { ChangeKind } from '../../topology/topology.ts';
@@ -279,6 +280,8 @@ export interface StorageStatus {
   readonly bytesDisk: number;
   /** Rows that failed their checksum since start. */
   readonly rowsDamaged: number;
+  /** Left out with the memory engine, and by nodes of the first release. */
+  readonly files?: FileFigures;
 }
 
 export interface PartitionsStatus {

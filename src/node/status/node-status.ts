@@ -187,6 +187,7 @@ function memberStatus(parts: StatusParts, member: MemberView): MemberStatus {
 
 function storageStatus({ node, storage, failure }: StatusParts): StorageStatus {
   const figures = node.figures();
+  const { files } = figures.storage;
   return {
     engine: storage.engine,
     durable: storage.durable,
@@ -195,5 +196,6 @@ function storageStatus({ node, storage, failure }: StatusParts): StorageStatus {
     bytesMemory: figures.storage.bytesMemory,
     bytesDisk: figures.storage.bytesDisk,
     rowsDamaged: figures.rowsDamaged,
+    ...(files === undefined ? {} : { files }),
   };
 }

@@ -28,6 +28,23 @@ test('figures of files: what is there, what was read from disk, what was written
   assert.ok(getsFromFiles > 20 && getsFromFiles < 50, `${getsFromFiles}`);
 });
 
+test('dead bytes are those of what was replaced, while its file stays', () => {
+  const world = new EngineWorld(1);
+  world.open();
+  const deadAfter = (keys: readonly string[]): number => {
+    for (const key of keys) world.write([{ key, value: new Uint8Array(1000) }]);
+    world.pass(10_000);
+    return world.engine.figures().files!.bytesDead;
+  };
+  const named = (letter: string, count: number, step = 1): string[] =>
+    Array.from({ length: count }, (_, i) => `${letter}${i * step}`);
+  const before = deadAfter(named('a', 100));
+  assert.ok(before < 10_000, `${before} bytes of heads and filters`);
+  // The others fill the log, so that it is flushed.
+  const replaced = deadAfter([...named('a', 20, 4), ...named('b', 16)]) - before;
+  assert.ok(replaced >= 20_000 && replaced < 25_000, `${replaced}`);
+});
+
 test('a stall is counted when writes have to wait', () => {
   // A sync takes ten seconds.
   const world = new EngineWorld(2, {}, { writeLaterShare: 0, delayMinUs: 10_000_000 });

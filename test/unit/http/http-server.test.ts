@@ -63,6 +63,7 @@ const figures: NodeFigures = {
     syncs: 122,
     files: {
       bytesLive: 131,
+      bytesDead: 1370,
       gets: 132,
       getsFromFiles: 133,
       bytesTaken: 134,
@@ -229,6 +230,7 @@ test('metrics: what was counted, in the text format of Prometheus', () =>
       ['dure_storage_evictions_total', 120],
       ['dure_storage_syncs_total', 122],
       ['dure_storage_live_bytes', 131],
+      ['dure_storage_dead_bytes', 1370],
       ['dure_storage_gets_total', 132],
       ['dure_storage_gets_from_files_total', 133],
       ['dure_storage_taken_bytes_total', 134],

@@ -28,6 +28,32 @@ function golden(actual: string, expected: string): void {
 }
 
 describe('dure status, as text', () => {
+  it('of storage, beside a node that has no such figures and one that has done nothing', () => {
+    const statuses = new Statuses();
+    const idle = {
+      bytesLive: 0,
+      bytesDead: 0,
+      gets: 0,
+      getsFromFiles: 0,
+      bytesTaken: 0,
+      bytesWritten: 0,
+      stalls: 0,
+    };
+    statuses.of('n1').storage.files = {
+      ...{ bytesLive: 1.5 * 1024 ** 3, bytesDead: 200 * 1024 ** 2, gets: 1000, getsFromFiles: 1 },
+      ...{ bytesTaken: 1000, bytesWritten: 2340, stalls: 2 },
+    };
+    statuses.of('n3').storage.files = idle;
+    const text = renderCluster(clusterView(statuses.look()), { width: 100, color: false, storage: true });
+    assert.deepEqual(text.split('\n').slice(2, 6), [
+      '  NODE  STORAGE     LIVE     DEAD  WRITTEN  HITS  STALLS',
+      '  n1    1.0 GiB  1.5 GiB  200 MiB    2.3 x  99 %       2',
+      '  n2    1.0 GiB        -        -        -     -       -',
+      '  n3    1.0 GiB      0 B      0 B        -     -       0',
+    ]);
+    assert.match(text, /^live: keys and values/m);
+  });
+
   it('all is well', () => {
     golden(
       picture(new Statuses().look()),
