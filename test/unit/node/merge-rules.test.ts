@@ -1,0 +1,435 @@
+/**
+ * The table of docs/collections.md, a case for each line: commands on both sides of a cut network, and what every node answers once
+ * they have met. Either side is the later one in turn, and collections lie in one row or in several.
+ */
+
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { describe, it } from 'node:test';
+import type { PolicyPreset } from '../../../src/coordinator/policy.ts';
+import { isHeadKey, rowKeyOf } from '../../../src/rows/key.ts';
+import { fakeServer, showReply } from '../../support/fake-facts.ts';
+import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
+
+/** Commands, and the words of what each is answered. */
+type Answers = Readonly<Record<string, string | RegExp>>;
+
+interface Rule {
+  /** As the document has it. What stands in backticks in the first two cells is sent. */
+  readonly line: readonly [one: string, other: string, afterwards: string];
+  /** Before the cut. */
+  readonly given: readonly string[];
+  /** What both sides are answered while they are apart. */
+  readonly bothHear?: RegExp;
+  /** So long the other side waits; it is then always the later one. */
+  readonly pauseMs?: number;
+  /** At every node. */
+  readonly reads: Answers;
+  /** In place of that if the first side was the later one. */
+  readonly readsIfOneIsLater?: Answers;
+  /** A write after the sides have met, and what every node answers then. */
+  readonly next?: readonly [command: string, reads: Answers];
+}
+
+const text = ['SET k 10'];
+const hash = ['HSET k a 1 b 1 c 1'];
+const set = ['SADD k a b c'];
+const sorted = ['ZADD k 1 a 2 b 3 c'];
+const list = ['RPUSH k a b c'];
+const stream = ['XADD k 1-0 F a', 'XADD k 2-0 F b', 'XADD k 3-0 F c'];
+const group = [...stream, 'XGROUP CREATE k G $'];
+
+const fields = (words: string): Answers => ({
+  'HGETALL k': words,
+  'HLEN k': `${words.split(' ').length / 2}`,
+});
+const members = (words: string): Answers => ({
+  'SMEMBERS k': words,
+  'SCARD k': `${words.split(' ').length}`,
+});
+const scores = (words: string): Answers => ({ 'ZRANGE k 0 -1 WITHSCORES': words });
+const elements = (words: string | RegExp): Answers => ({ 'LRANGE k 0 -1': words });
+const gone: Answers = { 'EXISTS k': '0', 'TYPE k': 'none' };
+
+const ofCollections: readonly Rule[] = [
+  {
+    line: ['`SADD k x`', '`SADD k y`', 'both are there'],
+    given: set,
+    reads: members('a b c x y'),
+  },
+  {
+    line: ['`SREM k a`', '`SADD k x`', '`a` is gone, `x` is there'],
+    given: set,
+    reads: members('b c x'),
+  },
+  {
+    line: ['`SADD k x`, `SREM k x`', '`SADD k x`', '`x` is there'],
+    given: set,
+    reads: members('a b c x'),
+  },
+  {
+    line: [
+      '`SREM k a`',
+      '`SADD k a`',
+      '`a` is gone: to add a member that is there answers 0 and writes nothing',
+    ],
+    given: set,
+    reads: members('b c'),
+  },
+  {
+    line: ['`HSET k x 1`', '`HSET k y 2`', 'both are there'],
+    given: hash,
+    reads: fields('a 1 b 1 c 1 x 1 y 2'),
+  },
+  {
+    line: ['`HSET k a 2`', '`HSET k a 3`', 'the later value'],
+    given: hash,
+    reads: fields('a 3 b 1 c 1'),
+    readsIfOneIsLater: fields('a 2 b 1 c 1'),
+    next: ['HDEL k a', fields('b 1 c 1')],
+  },
+  {
+    line: ['`HDEL k a`', '`HSET k a 2`', '`a` is there, with 2'],
+    given: hash,
+    reads: fields('a 2 b 1 c 1'),
+  },
+  {
+    line: ['`HINCRBY k a 2`', '`HINCRBY k a 3`', 'the later result; **the other increment is lost**'],
+    given: hash,
+    reads: fields('a 4 b 1 c 1'),
+    readsIfOneIsLater: fields('a 3 b 1 c 1'),
+  },
+  {
+    line: [
+      '`HEXPIRE k 100 FIELDS 1 a`',
+      '`HSET k a 2`',
+      'the later one: `HEXPIRE` writes the value that it saw again, so **an earlier `HSET` is lost**',
+    ],
+    given: hash,
+    reads: { ...fields('a 2 b 1 c 1'), 'HTTL k FIELDS 1 a': '-1' },
+    readsIfOneIsLater: { ...fields('a 1 b 1 c 1'), 'HTTL k FIELDS 1 a': /^[89]\d$/ },
+  },
+  {
+    line: ['`ZADD k 4 x`', '`ZADD k 5 y`', 'both are there'],
+    given: sorted,
+    reads: scores('a 1 b 2 c 3 x 4 y 5'),
+  },
+  {
+    line: ['`ZADD k 4 a`', '`ZADD k 5 a`', 'the later score'],
+    given: sorted,
+    reads: scores('b 2 c 3 a 5'),
+    readsIfOneIsLater: scores('b 2 c 3 a 4'),
+    next: ['ZREM k a', scores('b 2 c 3')],
+  },
+  {
+    line: ['`ZREM k a`', '`ZADD k 5 a`', '`a` is there, with 5'],
+    given: sorted,
+    reads: scores('b 2 c 3 a 5'),
+  },
+  {
+    line: ['`ZREM k a`', '`ZINCRBY k 5 a`', '`a` is there, with its old score and 5 more'],
+    given: sorted,
+    reads: scores('b 2 c 3 a 6'),
+  },
+  {
+    line: ['`ZINCRBY k 4 a`', '`ZINCRBY k 5 a`', 'the later result; **the other increment is lost**'],
+    given: sorted,
+    reads: scores('b 2 c 3 a 6'),
+    readsIfOneIsLater: scores('b 2 c 3 a 5'),
+  },
+  {
+    line: [
+      '`RPUSH k v`, `RPUSH k w`',
+      '`RPUSH k x`, `RPUSH k y`',
+      'all are there, once: `v w x y` or `x y v w`, never mixed',
+    ],
+    given: list,
+    reads: elements(/^a b c (?:v w x y|x y v w)$/),
+  },
+  {
+    line: ['`LPOP k`', '`LPOP k`', '**both were given the same element**; it is gone'],
+    given: list,
+    bothHear: /^a$/,
+    reads: elements('b c'),
+  },
+  {
+    line: ['`LPOP k`', '`LSET k 0 x`', '`x` is there, in the place of what was popped'],
+    given: list,
+    reads: elements('x b c'),
+  },
+  {
+    line: ['`LREM k 0 b`', '`LSET k 1 x`', '`x` is there, in the place of `b`'],
+    given: list,
+    reads: elements('a x c'),
+  },
+  {
+    line: ['`LTRIM k 0 0`', '`RPUSH k x`', 'the first element and `x`, which `LTRIM` did not see'],
+    given: list,
+    reads: elements('a x'),
+  },
+  {
+    line: ['`XADD k * F x`', '`XADD k * F y`', 'both are there'],
+    given: stream,
+    reads: { 'XRANGE k 4 +': /^\d+-0 F x \d+-0 F y$/, 'XLEN k': '5' },
+    readsIfOneIsLater: { 'XRANGE k 4 +': /^\d+-0 F y \d+-0 F x$/, 'XLEN k': '5' },
+  },
+  {
+    line: [
+      '`XADD k 7-* F x`',
+      '`XADD k 7-* F y`',
+      'both are there, with one id; so too with `*` in the same millisecond',
+    ],
+    given: stream,
+    reads: { 'XRANGE k 4 +': /^7-0 F (?:x 7-0 F y|y 7-0 F x)$/, 'XLEN k': '5' },
+  },
+  {
+    line: [
+      '`XADD k 7-0 F x`',
+      '`XADD k 7-0 F y`',
+      'an id that the client gives names one entry: the later one; **the other is lost**',
+    ],
+    given: stream,
+    reads: { 'XRANGE k 4 +': '7-0 F y', 'XLEN k': '4' },
+    readsIfOneIsLater: { 'XRANGE k 4 +': '7-0 F x', 'XLEN k': '4' },
+  },
+  {
+    line: [
+      '`XADD k 9-* F x`, `XREADGROUP GROUP G C1 STREAMS k >`',
+      '`XADD k 7-* F y`',
+      'the group is given `y` too, though its id is lower',
+    ],
+    given: group,
+    reads: { 'XRANGE k 4 +': '7-0 F y 9-0 F x' },
+    next: ['XREADGROUP GROUP G C2 STREAMS k >', { 'XPENDING k G': '2 7-0 9-0 C1 1 C2 1' }],
+  },
+  {
+    line: [
+      '`XADD k 9-0 F x`, `XREADGROUP GROUP G C1 STREAMS k >`',
+      '`XADD k 7-0 F y`',
+      'both are there, but with ids of the client **the group is not given `y`**',
+    ],
+    given: group,
+    reads: { 'XRANGE k 4 +': '7-0 F y 9-0 F x' },
+    next: ['XREADGROUP GROUP G C2 STREAMS k >', { 'XPENDING k G': '1 9-0 9-0 C1 1' }],
+  },
+  {
+    line: [
+      '`XREADGROUP GROUP G C1 STREAMS k >`',
+      '`XREADGROUP GROUP G C2 STREAMS k >`',
+      '**both were given the same entries**, as after a consumer that died',
+    ],
+    given: [...stream, 'XGROUP CREATE k G 2-0'],
+    bothHear: /^\S+ 3-0 F c$/,
+    reads: { 'XPENDING k G': /^1 3-0 3-0 C[12] 1$/, 'XREADGROUP GROUP G C3 STREAMS k >': '' },
+  },
+  {
+    line: ['`DEL k`', '`SADD k x`', '`x` alone'],
+    given: set,
+    reads: members('x'),
+  },
+  {
+    line: [
+      '`SET k 1`',
+      '`SADD k x`',
+      'if `SADD` is later, `x` alone; if `SET` is, the string, and **`x` is lost**',
+    ],
+    given: set,
+    reads: members('x'),
+    readsIfOneIsLater: { 'GET k': '1' },
+  },
+  {
+    line: ['`EXPIRE k 2`', '`SADD k x` before that time', '`x` expires with the rest'],
+    given: set,
+    reads: gone,
+  },
+  {
+    line: ['`EXPIRE k 2`', '`SADD k x` after that time', '`x` alone, which does not expire'],
+    given: set,
+    pauseMs: 2500,
+    reads: { ...members('x'), 'TTL k': '-1' },
+  },
+  {
+    line: [
+      '`EXPIRE k 100`',
+      '`EXPIRE k 1000`',
+      'the time of the later command, also if it is the shorter one',
+    ],
+    given: set,
+    reads: { ...members('a b c'), 'TTL k': /^9\d\d$/ },
+    readsIfOneIsLater: { ...members('a b c'), 'TTL k': /^[89]\d$/ },
+  },
+  {
+    line: ['`EXPIRE k 100`', '`PERSIST k`', 'what the later command says'],
+    given: [...set, 'EXPIRE k 1000'],
+    reads: { ...members('a b c'), 'TTL k': '-1' },
+    readsIfOneIsLater: { ...members('a b c'), 'TTL k': /^[89]\d$/ },
+  },
+  {
+    line: [
+      '`HSET k a 1 b 1 c 1`',
+      '`SADD k x y z`',
+      'a new key has the type of the later write; **the other is hidden, and lost with the next write**',
+    ],
+    given: [],
+    reads: { ...members('x y z'), 'HGET k a': /^WRONGTYPE / },
+    readsIfOneIsLater: { ...fields('a 1 b 1 c 1'), 'SCARD k': /^WRONGTYPE / },
+    next: ['DEL k', gone],
+  },
+];
+
+const ofStrings: readonly Rule[] = [
+  {
+    line: ['`SET k 1`', '`SET k 2`', 'the later value'],
+    given: text,
+    reads: { 'GET k': '2' },
+    readsIfOneIsLater: { 'GET k': '1' },
+  },
+  {
+    line: ['`INCRBY k 2`', '`INCRBY k 3`', 'the later result; **the other increment is lost**'],
+    given: text,
+    reads: { 'GET k': '13' },
+    readsIfOneIsLater: { 'GET k': '12' },
+  },
+  {
+    line: ['`SET k 1`', '`INCR k`', 'the later one: 1, or the old value and 1 more'],
+    given: text,
+    reads: { 'GET k': '11' },
+    readsIfOneIsLater: { 'GET k': '1' },
+  },
+  {
+    line: ['`DEL k`', '`INCR k`', 'the later one: no key, or the old value and 1 more'],
+    given: text,
+    reads: { 'GET k': '11' },
+    readsIfOneIsLater: gone,
+  },
+  {
+    line: ['`SETBIT k 0 1`', '`SETBIT k 1 1`', 'the later string; **the other bit is lost**'],
+    given: [],
+    reads: { 'GETBIT k 0': '0', 'GETBIT k 1': '1' },
+    readsIfOneIsLater: { 'GETBIT k 0': '1', 'GETBIT k 1': '0' },
+  },
+  {
+    line: [
+      '`PFADD k x`',
+      '`PFADD k y z`',
+      'the later string; **what the other side added is lost** ([but see](#hyperloglogs))',
+    ],
+    given: ['PFADD k a'],
+    reads: { 'PFCOUNT k': '3' },
+    readsIfOneIsLater: { 'PFCOUNT k': '2' },
+  },
+];
+
+/** How many bytes an element has that is written as one small letter, and whether three of them lie in parts. */
+const sizes = {
+  small: { bytes: 1, partsBefore: false },
+  'nearly too large for one row': { bytes: 1200, partsBefore: false },
+  'in parts': { bytes: 1500, partsBefore: true },
+} as const;
+
+type Size = (typeof sizes)[keyof typeof sizes];
+
+/** The key lies at n1, n2 and n3. Where two must take a write, n4 stands in on the side of n1. */
+const sides = [
+  ['n1', 'n4'],
+  ['n2', 'n3'],
+] as const;
+
+const policies: readonly PolicyPreset[] = ['PA/EC', 'PA/EL'];
+
+function play(rule: Rule, size: Size, policy: PolicyPreset, isOneLater: boolean): void {
+  const where = `${policy}, ${isOneLater ? 'the first' : 'the other'} side later`;
+  const cluster = new PumpedCluster({ nodes: 4, replicas: 3, policy, updates: OPERATIONS });
+  const key = cluster.keyOf('n1', 'n2', 'n3');
+  const clients = new Map(cluster.ids.map((id) => [id, fakeServer(cluster.node(id)).client]));
+  const pass = (ms: number): void => cluster.advance(ms, 100);
+
+  const ask = (id: string, command: string): string => {
+    const words = command.split(' ');
+    const answer = clients
+      .get(id)!
+      .send(
+        words.map((word) =>
+          word === 'k' ? key : /^[a-z]$/.test(word) ? word.padEnd(size.bytes, '_') : word,
+        ),
+      );
+    cluster.pump();
+    for (let i = 0; i < 40 && answer.pending; i++) pass(100);
+    assert.equal(answer.pending, false, `${where}: ${command} at ${id} is answered`);
+    return showReply(answer.reply)
+      .split('|')
+      .filter((part) => !/^(?:[*$]|$)/.test(part))
+      .map((part) => part.replace(/^[-+:]|_+$/g, ''))
+      .join(' ');
+  };
+  const write = (id: string, command: string): string => {
+    const heard = ask(id, command);
+    assert.doesNotMatch(heard, /^[A-Z]{3,} /, `${where}: ${command} at ${id}`);
+    pass(100);
+    return heard;
+  };
+  const check = (reads: Answers): void => {
+    for (const id of cluster.ids) {
+      for (const [command, words] of Object.entries(reads)) {
+        const heard = ask(id, command);
+        const isRight = typeof words === 'string' ? heard === words : words.test(heard);
+        assert.ok(isRight, `${where}: ${command} at ${id} answers "${heard}", not "${words}"`);
+      }
+    }
+  };
+  const hasParts = (id: string): boolean =>
+    [...cluster.seat(id).storage.entries.keys()].some((at) => at.startsWith(rowKeyOf(key)) && !isHeadKey(at));
+
+  for (const command of rule.given) write('n1', command);
+  if (rule.given.length > 0) assert.equal(hasParts('n2'), size.partsBefore, 'it lies in parts');
+  for (const one of sides[0]) {
+    for (const other of sides[1]) {
+      cluster.cut(one, other);
+      cluster.cut(other, one);
+    }
+  }
+  pass(500);
+  for (const side of isOneLater ? [1, 0] : [0, 1]) {
+    if (side === 1) pass(rule.pauseMs ?? 0);
+    for (const [, command] of rule.line[side]!.matchAll(/`(.+?)`/g)) {
+      const heard = write(sides[side]![0], command!);
+      if (rule.bothHear !== undefined) assert.match(heard, rule.bothHear, where);
+    }
+  }
+  if (size.partsBefore) assert.ok(hasParts('n1') && hasParts('n2'), 'it lies in parts');
+  cluster.healAll();
+  pass(3000);
+  check((isOneLater ? rule.readsIfOneIsLater : undefined) ?? rule.reads);
+  if (rule.next === undefined) return;
+  write('n3', rule.next[0]);
+  check(rule.next[1]);
+}
+
+function playAll(rule: Rule, size: Size): void {
+  for (const policy of policies) {
+    play(rule, size, policy, false);
+    if (rule.pauseMs === undefined) play(rule, size, policy, true);
+  }
+}
+
+const titleOf = ({ line }: Rule): string => `${line[0]} beside ${line[1]}`.replaceAll('`', '');
+
+describe('when the sides of a cut network meet', () => {
+  for (const [name, size] of Object.entries(sizes)) {
+    for (const rule of ofCollections) it(`${titleOf(rule)}, ${name}`, () => playAll(rule, size));
+  }
+  for (const rule of ofStrings) it(titleOf(rule), () => playAll(rule, sizes.small));
+
+  it('the lines of the document are these cases', () => {
+    const document = readFileSync(new URL('../../../docs/collections.md', import.meta.url), 'utf8');
+    const section = document.split(/^## /m).find((one) => one.startsWith('When a network is cut'))!;
+    assert.deepEqual(
+      section
+        .split('\n')
+        .filter((line) => line.startsWith('|'))
+        .slice(2),
+      [...ofCollections, ...ofStrings].map(({ line }) => `| ${line.join(' | ')} |`),
+    );
+  });
+});
