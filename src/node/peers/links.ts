@@ -24,6 +24,7 @@ import { writeFlushedUpTo, writePingHead, writePongHead } from '../../wire/messa
 import type { Member, NodeLimits } from '../api/options.ts';
 import { ClockMajority } from './clock-majority.ts';
 import { Link, NO_NUMBER } from './link.ts';
+import { knowsDatabases } from './protocol-5.ts';
 
 export type { Link } from './link.ts';
 
@@ -348,7 +349,7 @@ export class Links implements Liveness, MembershipActions {
 
   /** Tells a peer of databases that were emptied further than all were. */
   writeFlushes(writer: ByteWriter, link: Link): void {
-    if (link.version <= 5) return;
+    if (!knowsDatabases(link)) return;
     for (const { database, stamp } of this.#flushes.above) writeFlushedUpTo(writer, 0, stamp, database);
   }
 

@@ -53,8 +53,8 @@ import {
 import type { PolicyDone, VersionsChange } from '../api/api.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
+import { areUpgraded, policiesToldTo } from '../peers/protocol-5.ts';
 import type { Policies } from '../requests/policies.ts';
-import { areUpgraded } from '../requests/protocol-5.ts';
 import type { NodeContext } from '../shared/context.ts';
 
 export const policiesKey: ByteString = `${META_PREFIX}policies`;
@@ -89,11 +89,6 @@ function refuse(code: ErrorCode, message: string): CodedError {
 interface Line extends Pick<StampedRule, 'prefix' | 'policy' | 'note'> {
   /** Makes the note, where it depends on when that is. */
   readonly noteAt?: (stamp: NoteStamp) => Uint8Array;
-}
-
-/** What a member can read of it. */
-function toldTo({ version }: Link, document: PolicyDocument): PolicyDocument {
-  return version > 0 && version <= 5 ? document.withoutNotes : document;
 }
 
 export class PolicyHandler implements FamilyHandler {
@@ -412,7 +407,7 @@ export class PolicyHandler implements FamilyHandler {
       this.#answered(id, link.member.id, false);
     } else if (type === POLICY_DIGEST) {
       const digest = readPolicyDigest(reader);
-      if (this.#isStarted && !toldTo(link, this.#document).hasDigest(digest)) this.#show(link, true);
+      if (this.#isStarted && !policiesToldTo(link, this.#document).hasDigest(digest)) this.#show(link, true);
     } else if (type === POLICY_RULES) this.#rulesFrom(link, reader);
     else throw new CodedError('protocol', 'none', `policy message of unknown type ${type}`);
   }
@@ -455,7 +450,7 @@ export class PolicyHandler implements FamilyHandler {
     const believed = this.#believed(link, rules);
     // What waits for a disk that hangs is not laid on top of itself every few seconds.
     if (this.#laid.with(believed) !== this.#laid) this.#store(believed, () => {});
-    if (isLast && wanted && !toldTo(link, this.#laid).hasDigest(digest)) this.#show(link, false);
+    if (isLast && wanted && !policiesToldTo(link, this.#laid).hasDigest(digest)) this.#show(link, false);
   }
 
   /** Those whose time lies not further ahead of our clock than we believe anyone: one bad clock must not win for years. */
@@ -472,7 +467,7 @@ export class PolicyHandler implements FamilyHandler {
 
   /** Sends all rules that hang here. @param wanted asks for theirs */
   #show(link: Link, wanted: boolean): void {
-    const told = toldTo(link, this.#laid);
+    const told = policiesToldTo(link, this.#laid);
     const { digest } = told;
     const rules = told.rules();
     for (let at = 0; at === 0 || at < rules.length; at += POLICY_PAGE_RULES) {
@@ -485,7 +480,7 @@ export class PolicyHandler implements FamilyHandler {
 
   #compareWith(link: Link): void {
     const writer = this.#context.links.writer(link);
-    if (writer !== undefined) writePolicyDigest(writer, toldTo(link, this.#document).digest);
+    if (writer !== undefined) writePolicyDigest(writer, policiesToldTo(link, this.#document).digest);
   }
 
   tick(now: number): void {

@@ -48,6 +48,7 @@ import {
 } from '../api/pubsub.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link, Links } from '../peers/links.ts';
+import { knowsPubSub } from '../peers/protocol-5.ts';
 import { DeliveryQueue } from './delivery-queue.ts';
 import { Interest, type PeerInterest } from './interest.ts';
 import { Subscriptions } from './subscriptions.ts';
@@ -58,8 +59,6 @@ const subscriptionBytesMax = 256 * 1024 * 1024;
 const flightBytesMax = 32 * 1024 * 1024;
 /** A node that does not confirm what it was told is told all again after so long, milliseconds. */
 const repeatMs = 500;
-/** The first protocol with publish and subscribe. Nodes of an older one have no subscribers, and are told nothing. */
-const versionLeast = 6;
 
 const kinds = [TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, TOPIC_NODES] as const;
 
@@ -264,7 +263,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   // What this node asks others.
 
   #writer(link: Link): ByteWriter | undefined {
-    return link.version >= versionLeast ? this.#context.links.writer(link) : undefined;
+    return knowsPubSub(link) ? this.#context.links.writer(link) : undefined;
   }
 
   /** Asks nodes for a number, and gives the sum of what came; nobody waits for one that is lost. */
@@ -349,7 +348,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   #confirmed(): number {
     let least = Infinity;
     for (const { link, confirmed } of this.#interest.peers) {
-      if (link.live && link.version >= versionLeast) least = Math.min(least, confirmed);
+      if (link.live && knowsPubSub(link)) least = Math.min(least, confirmed);
     }
     return least;
   }

@@ -8,8 +8,8 @@ import { covers, withHorizon } from '../../causality/version-set.ts';
 import type { Prune } from '../../rows/collection.ts';
 import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { type RowVersions, versionsOfRow } from '../../rows/siblings.ts';
+import { areUpgraded } from '../peers/protocol-5.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { areUpgraded } from './protocol-5.ts';
 
 /** Shorter vectors are left as they are: those of a cluster whose members stay. */
 const vectorEntriesKept = 8;

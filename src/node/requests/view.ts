@@ -27,10 +27,10 @@ import {
 } from '../../rows/row.ts';
 import { type RowVersions, versionsOfBody, versionsOfRow } from '../../rows/siblings.ts';
 import { type KeysView, KeyUnknown, type Versions, type WriteProgress } from '../api/api.ts';
+import { areUpgraded, collectionsUnknown } from '../peers/protocol-5.ts';
 import { newestOf, type Pending } from '../shared/collections.ts';
 import { isTooFarAhead, type NodeContext } from '../shared/context.ts';
 import { pairError } from './pair-limit.ts';
-import { areUpgraded, collectionsUnknown } from './protocol-5.ts';
 import { isSiblingsPolicy, shownRow, versionsShown, withDefaultExpiry } from './shown.ts';
 
 /** One program may write so much, bytes: what it writes travels in one frame. */

@@ -6,12 +6,12 @@
 import { CodedError } from '../../base/errors.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import type { CountDone, FlushDone, RequestOptions, ScanDone } from '../api/api.ts';
+import { areUpgraded, databasesUnknown } from '../peers/protocol-5.ts';
 import type { NodeContext } from '../shared/context.ts';
 import type { Admission } from './admission.ts';
 import { FlushFlight } from './flush-flight.ts';
 import type { LocalScans } from './local-scans.ts';
 import type { Policies } from './policies.ts';
-import { areUpgraded, databasesUnknown } from './protocol-5.ts';
 import { CountFlight, ScanFlight } from './scan-flight.ts';
 
 const hashSpan = 0x1_0000_0000;

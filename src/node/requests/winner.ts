@@ -15,9 +15,9 @@ import { databaseOf } from '../../ring/databases.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { isMade } from '../../rows/siblings.ts';
 import { writeFlushedUpTo, writeHand, writeWrite } from '../../wire/messages.ts';
+import { databaseToldTo } from '../peers/protocol-5.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, observeRow, observeStamp, quorumError } from '../shared/context.ts';
-import { databaseToldTo } from './protocol-5.ts';
 
 /** Whether so many owners of a list are known to hold the winner that every later read of it meets one. */
 export function isWinnerHeld(core: ReadCore, policy: Policy, list: readonly NodeId[]): boolean {

@@ -21,12 +21,11 @@ import {
 import type { ScriptsApi } from '../api/scripts.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link, Links } from '../peers/links.ts';
+import { knowsScripts } from '../peers/protocol-5.ts';
 import type { ScriptBook } from '../shared/script-book.ts';
 
 /** A node that does not answer is not waited for any longer, milliseconds. */
 const answerMs = 500;
-/** Nodes of older protocols know no scripts. */
-const versionLeast = 6;
 const noSource = new Uint8Array(0);
 
 /** What it needs of its node: `NodeContext` has it. */
@@ -92,7 +91,7 @@ export class ScriptHandler implements FamilyHandler, ScriptsApi {
   #tell(write: (link: Link, writer: NonNullable<ReturnType<Links['writer']>>) => void): void {
     const { links } = this.#context;
     for (const link of links.all()) {
-      const writer = link.live && link.version >= versionLeast ? links.writer(link) : undefined;
+      const writer = link.live && knowsScripts(link) ? links.writer(link) : undefined;
       if (writer !== undefined) write(link, writer);
     }
   }

@@ -45,6 +45,7 @@ import {
 } from '../../wire/record-messages.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
+import { knowsRecords } from '../peers/protocol-5.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, observeRow } from '../shared/context.ts';
 import { OwedStored } from '../shared/owed-stored.ts';
@@ -57,8 +58,6 @@ import { KnownRows, Lead, type LeadDone, type WonBallot } from './lead.ts';
 import { mayVote } from './may-vote.ts';
 import { type RecordDone, RecordFlight } from './record-flight.ts';
 
-/** The oldest protocol that knows redo records. */
-const protocolLeast = 6;
 /** While a slot is led, others are not promised it: not for so long after its leader was heard, milliseconds. */
 const leadQuietMs = 50;
 const tickEveryMs = 50;
@@ -113,13 +112,7 @@ export class StrictSlots implements FamilyHandler {
 
   /** Whether all owners of a slot speak a protocol that has redo records. */
   #areRecordsKnown(slot: number): boolean {
-    return this.#context.plans.of(slot).targets.every((id) => this.#knowsRecords(id));
-  }
-
-  /** A member that was never reached counts as one that does: it is refused nothing that it could spoil. */
-  #knowsRecords(id: NodeId): boolean {
-    const link = this.#context.links.get(id);
-    return link === undefined || link.version === 0 || link.version >= protocolLeast;
+    return this.#context.plans.of(slot).targets.every((id) => knowsRecords(this.#context, id));
   }
 
   // What rounds ask for.
@@ -220,7 +213,7 @@ export class StrictSlots implements FamilyHandler {
    * record that came.
    */
   takeOver(partition: number, peer: NodeId, done: (error: CodedError | undefined) => void): void {
-    if (!this.#knowsRecords(peer)) done(undefined);
+    if (!knowsRecords(this.#context, peer)) done(undefined);
     else new FetchFlight(this.#context, this.#records, partition, peer, done).start();
   }
 

@@ -29,6 +29,7 @@ import { type Subscriber, TOPIC_NODES } from '../api/pubsub.ts';
 import type { CachingClient, TrackingApi, TrackingFigures } from '../api/tracking.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link, Links } from '../peers/links.ts';
+import { areUpgraded, knowsTracking } from '../peers/protocol-5.ts';
 import type { PubSubHandler } from '../pubsub/pubsub-handler.ts';
 import { type Holder, TrackedKeys } from './tracked-keys.ts';
 
@@ -36,8 +37,6 @@ import { type Holder, TrackedKeys } from './tracked-keys.ts';
 const tableBytesMax = 256 * 1024 * 1024;
 /** While a node is made whole, partition by partition, caches are dropped so often at most, milliseconds. */
 const readinessPauseMs = 1000;
-/** The first protocol with tracking: an older node tells nothing. */
-const versionLeast = 6;
 /** What nodes with such clients want to hear of. */
 const topic = 'changes';
 
@@ -260,7 +259,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   #look(): void {
     const told = new Map<Link, number>();
     for (const link of this.#pubsub.nodesWanting(topic)) {
-      if (!link.up || link.version < versionLeast) continue;
+      if (!link.up || !knowsTracking(link)) continue;
       told.set(link, link.generation);
       if (this.#told.get(link) === link.generation) continue;
       const writer = this.#context.links.writer(link);
@@ -268,9 +267,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     }
     this.#told = told;
     this.isWanted = told.size > 0 || this.#clients.size > 0;
-    this.#hasMute = [...this.#context.links.all()].some(
-      ({ version }) => version > 0 && version < versionLeast,
-    );
+    this.#hasMute = !areUpgraded(this.#context);
   }
 
   message(_link: Link, type: number, _id: number, reader: ByteReader): void {
