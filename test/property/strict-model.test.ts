@@ -18,6 +18,29 @@ describe('one strict slot', () => {
     it(`${what} is linearizable`, () => assert.equal(firstFailure(options, 1, 12_000), undefined));
   }
 
+  for (const [what, options] of [
+    ['a flush', { isFlushing: true }],
+    ['a flush at five owners', { isFlushing: true, nodes: 5 }],
+    ['keys that expire', { isExpiring: true }],
+    ['both', { isFlushing: true, isExpiring: true }],
+    [
+      'one clock, by which a key expires for good',
+      { isExpiring: true, hasOneClock: true, wish: 'expired-for-good' },
+    ],
+  ] as const) {
+    it(`is as promised with ${what}`, () => assert.equal(firstFailure(options, 1, 2000), undefined));
+  }
+
+  // The limits that docs/design/strict.md names.
+  for (const [wish, options] of [
+    ['overlapped-flush-atomic', { isFlushing: true }],
+    ['unheard-flush-atomic', { isFlushing: true }],
+    ['expired-for-good', { isExpiring: true }],
+  ] as const) {
+    it(`does not grant the wish ${wish}`, () =>
+      assert.notEqual(firstFailure({ ...options, wish }, 1, 3000), undefined));
+  }
+
   for (const [mutant, options, seeds] of [
     ['promise-not-kept', {}, 3000],
     ['write-below-promise', {}, 3000],
@@ -37,6 +60,13 @@ describe('one strict slot', () => {
     ['guarded-taken-first', {}, 10_000],
     ['earlier-run-counted', {}, 10_000],
     ['joint-write-one-list', { isChanging: true }, 20_000],
+    ['flush-clocks-of-one', { isFlushing: true }, 5000],
+    ['flush-stamp-of-one', { isFlushing: true }, 5000],
+    ['record-not-observed', { isFlushing: true }, 5000],
+    ['record-below-flush', { isFlushing: true }, 5000],
+    ['pending-outlives-flush', { isFlushing: true }, 5000],
+    ['expired-row-missing', { isExpiring: true }, 5000],
+    ['expired-by-replica', { isExpiring: true }, 5000],
   ] as const) {
     it(`is not with the mistake ${mutant}`, () =>
       assert.notEqual(

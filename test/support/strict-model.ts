@@ -1,12 +1,13 @@
 /**
  * A model of one strict slot (docs/design/strict.md): a few nodes that may all believe to lead it, messages that are late, lost and
- * doubled, crashes, clocks hours off, lost disks, and a change of owners. A random history is judged for linearizability.
+ * doubled, crashes, clocks hours off, lost disks, a change of owners, a flush, and keys that expire. A random history is judged for
+ * linearizability.
  *
  * It is the rules without the product around them, small enough for thousands of runs a second. A rule can be broken by name
  * (`mutant`), and some run must notice.
  *
  * Keys 0 and 1 lie in the slot. A value is a text, '' is "no such key"; an increment appends the letter of its request, so that
- * increments can be told apart.
+ * increments can be told apart. A value that expires ends in `@` and the time.
  */
 
 import { assert } from '../../src/base/assert.ts';
@@ -15,6 +16,13 @@ export interface ModelOptions {
   readonly nodes?: 3 | 5;
   /** The owners go from 0, 1, 2 to 1, 2, 3 meanwhile. */
   readonly isChanging?: boolean;
+  /** Some node flushes meanwhile. Not while owners change. */
+  readonly isFlushing?: boolean;
+  /** Half of what SET and compare-and-set write expires, by clocks that differ by about as long as it lasts. */
+  readonly isExpiring?: boolean;
+  readonly hasOneClock?: boolean;
+  /** Asks for more than is promised. */
+  readonly wish?: 'overlapped-flush-atomic' | 'unheard-flush-atomic' | 'expired-for-good';
   readonly mutant?: string;
 }
 
@@ -46,6 +54,8 @@ interface Message {
   /** Stamps of the rows that the round ran on: an owner that holds others takes nothing. */
   readonly guards?: readonly number[] | undefined;
   readonly decided?: readonly [number, number] | undefined;
+  /** A stamp: of a flush, the last that the leader of a record knows; or the highest that a node saw. */
+  readonly s?: number;
 }
 
 interface Request {
@@ -60,6 +70,22 @@ interface Request {
   out: string;
   /** Answered by rows alone: it does not decide what was left open. */
   isFast: boolean;
+  /** How long what it writes lasts; 0 for ever. */
+  ttl: number;
+  /** The clock of the node that looked at its keys, when it did. */
+  wall: number;
+  /** Of what it wrote; 0 if nothing. */
+  stamp: number;
+}
+
+/** A flush asks for clocks first, and then sends its stamp. */
+interface Flush {
+  readonly x: number;
+  readonly request: Request;
+  phase: 'clocks' | 'stamp' | 'over';
+  heard: number;
+  /** It was answered while a node that believes to lead had not heard of it. */
+  isUnheard: boolean;
 }
 
 /** What a node does as coordinator: forgotten by a crash. */
@@ -81,11 +107,15 @@ interface Lane {
   /** Keys of which its own rows, and what is pending, are the newest: nobody else decides while it leads. */
   known: Set<number>;
   pending: Rows;
+  /** What was pending before its last record. */
+  carried: Rows;
   /** The number of the record that each pending row was written in. */
   writtenIn: Record<number, number>;
   isOpen: boolean;
   /** Of its record, until an owner met them. */
   guards: readonly number[] | undefined;
+  /** The flush that it knew of when it made its record. */
+  floor: number;
   top: number;
   out: string;
   record: Redo | undefined;
@@ -102,12 +132,20 @@ interface ModelNode {
   rows: [Row, Row];
   record: Redo | undefined;
   page: number;
+  /** The stamp of the flush. In place of the rows that are dead by it lie tombstones with that stamp. */
+  floor: number;
+  /** The highest stamp that it saw. */
+  highest: number;
   // Forgotten by a crash.
   isApplied: boolean;
   lane: Lane | undefined;
 }
 
 const none: Row = { s: 0, v: '' };
+/** No node has this number: by it the stamp of a flush is known. */
+const flusher = 7;
+/** Clocks go on by so much when a request begins or ends. */
+const tick = 64;
 const kinds = 'get get set del incr incr cas both both both move mix mix'.split(' ');
 
 const countOf = (bits: number): number => (bits === 0 ? 0 : 1 + countOf(bits & (bits - 1)));
@@ -119,11 +157,20 @@ const compare = (a: readonly [number, number], b: readonly [number, number]): nu
 /** The next number above `least` that belongs to node `x`: for stamps and for ballots. */
 const above = (least: number, x: number): number => (Math.floor(least / 8) + 1) * 8 + x;
 
+/** What is seen of a value by a clock, and its `@` and time if it has them. */
+function shown(value: string, wall: number): readonly [text: string, expiry: string] {
+  const at = value.indexOf('@');
+  if (at < 0) return [value, ''];
+  return wall < Number(value.slice(at + 1)) ? [value.slice(0, at), value.slice(at)] : ['', ''];
+}
+
 function execute(
   request: Request,
-  get: (key: number) => string,
+  held: (key: number) => string,
 ): { out: string; writes: Record<number, string> } {
-  const { kind, key, id, expect } = request;
+  const { kind, key, id, expect, ttl, wall } = request;
+  const get = (key: number): string => shown(held(key), wall)[0];
+  const fresh = ttl === 0 ? id : `${id}@${wall + ttl}`;
   const appended = get(key) + id;
   switch (kind) {
     case 'get':
@@ -131,13 +178,15 @@ function execute(
     case 'both':
       return { out: `${get(0)}|${get(1)}`, writes: {} };
     case 'set':
-      return { out: 'ok', writes: { [key]: id } };
+      return { out: 'ok', writes: { [key]: fresh } };
     case 'del':
       return { out: 'ok', writes: { [key]: '' } };
     case 'incr':
-      return { out: appended, writes: { [key]: appended } };
+      return { out: appended, writes: { [key]: appended + shown(held(key), wall)[1] } };
+    case 'flush':
+      return { out: 'ok', writes: { 0: '', 1: '' } };
     case 'cas':
-      return get(key) === expect ? { out: 'yes', writes: { [key]: id } } : { out: 'no', writes: {} };
+      return get(key) === expect ? { out: 'yes', writes: { [key]: fresh } } : { out: 'no', writes: {} };
     case 'mix': {
       const value = get(1 - key) + id;
       return { out: value, writes: { [key]: value } };
@@ -176,17 +225,64 @@ function isLinearizable(requests: readonly Request[]): boolean {
   return go(0, '', '');
 }
 
+/** The write that made the value which a GET showed. */
+const writerOf = ({ out }: Request, requests: readonly Request[]): Request | undefined =>
+  requests.find(({ id }) => id === out.at(-1));
+
+/** After a flush that was answered a majority shows no row that was acknowledged before it, and no write is dead by it. */
+function isFlushKept(flush: Request, requests: readonly Request[]): boolean {
+  return requests.every((request) => {
+    if (request.state !== 'ok' || request.begin < flush.end) return true;
+    if (!request.isFast) return request.stamp === 0 || request.stamp > flush.stamp;
+    const writer = writerOf(request, requests);
+    return writer === undefined || writer.end > flush.begin;
+  });
+}
+
+/** Whether a GET found nothing, and a later one a value from before. */
+function hasComeBack(requests: readonly Request[]): boolean {
+  const gets = requests.filter(({ kind, state }) => kind === 'get' && state === 'ok');
+  return gets.some((later) => {
+    const writer = writerOf(later, requests);
+    return gets.some(
+      ({ key, out, begin, end }) =>
+        key === later.key && out === '' && end < later.begin && writer !== undefined && writer.end < begin,
+    );
+  });
+}
+
+function isAsPromised({ requests, flush }: World, { wish }: ModelOptions): boolean {
+  if (wish === 'expired-for-good') return !hasComeBack(requests);
+  if (flush === undefined || flush.request.state === 'fail') return isLinearizable(requests);
+  const { request, isUnheard } = flush;
+  if (request.state !== 'ok') return true;
+  if (!isFlushKept(request, requests)) return false;
+  // What is unknown has no end.
+  const isOverlapped = requests.some(
+    ({ state, begin, end }) => state !== 'fail' && begin < request.end && end > request.begin,
+  );
+  if (isOverlapped && wish !== 'overlapped-flush-atomic') return true;
+  if (isUnheard && wish !== 'unheard-flush-atomic') return true;
+  return isLinearizable([...requests, request]);
+}
+
 class World {
   readonly nodes: ModelNode[];
   readonly pipes: Message[][];
   readonly requests: Request[] = [];
+  flush: Flush | undefined = undefined;
   readonly #count: number;
+  /** Clocks go on only where something depends on it. */
+  readonly #tick: number;
   readonly #isChanging: boolean;
   readonly #mutant: string | undefined;
   #now = 0;
   #questions = 0;
 
-  constructor({ nodes = 3, isChanging = false, mutant }: ModelOptions, clocks: (x: number) => number) {
+  constructor(options: ModelOptions, clocks: (x: number) => number) {
+    const { nodes = 3, isChanging = false, isFlushing, isExpiring, mutant } = options;
+    assert(!isChanging || !isFlushing, 'a flush counts by one list of owners');
+    this.#tick = isFlushing || isExpiring ? tick : 0;
     this.#isChanging = isChanging;
     this.#count = isChanging ? 4 : nodes;
     this.#mutant = mutant;
@@ -199,6 +295,8 @@ class World {
       rows: [none, none],
       record: undefined,
       page: 0,
+      floor: 0,
+      highest: 0,
       isApplied: false,
       lane: undefined,
     }));
@@ -206,6 +304,10 @@ class World {
 
   #has(mutant: string): boolean {
     return this.#mutant === mutant;
+  }
+
+  #wall(node: ModelNode): number {
+    return node.clock + this.#now * this.#tick;
   }
 
   // Whose word counts, on each page of a change of owners: steady, copy, switch, steady.
@@ -251,7 +353,25 @@ class World {
   // A replica.
 
   merge(node: ModelNode, key: number, row: Row): void {
+    this.#learnFlush(node, row.s);
+    node.highest = Math.max(node.highest, row.s);
     if (row.s > node.rows[key]!.s) node.rows[key] = row;
+  }
+
+  /** If the stamp is that of a flush. */
+  #learnFlush(node: ModelNode, s: number): void {
+    if (s % 8 !== flusher || s <= node.floor) return;
+    node.floor = s;
+    node.lane?.known.clear();
+    for (const key of [0, 1]) this.merge(node, key, { s, v: '' });
+  }
+
+  /** What it answers a GET with. An expired row is a row like any other: whoever asked looks at the time. */
+  #told(node: ModelNode, key: number): Row {
+    const row = node.rows[key]!;
+    if (row.v === '' || shown(row.v, this.#wall(node))[0] !== '') return row;
+    if (this.#has('expired-row-missing')) return none;
+    return this.#has('expired-by-replica') ? { s: row.s, v: '' } : row;
   }
 
   #isOpen(node: ModelNode, key: number): boolean {
@@ -283,10 +403,70 @@ class World {
       if (order > 0) return 'late';
       if (decided !== undefined && compare(idOf(node.record), decided) === 0) this.#apply(node);
       node.record = { ...record, cleared: false };
+      this.#observe(node, record);
       node.isApplied = false;
       if (this.#has('applied-at-once')) this.#apply(node);
     }
     return 'stored';
+  }
+
+  #observe(node: ModelNode, { rows }: Redo): void {
+    if (this.#has('record-not-observed')) return;
+    for (const { s } of Object.values(rows)) node.highest = Math.max(node.highest, s);
+  }
+
+  // A flush.
+
+  beginFlush(x: number, request: Request): void {
+    Object.assign(request, { begin: this.#now++, state: 'unknown', isFast: true });
+    this.flush = { x, request, phase: 'clocks', heard: 0, isUnheard: false };
+    this.#sendAll(x, { t: 'clock' });
+    this.#flushHeard(this.flush, x);
+  }
+
+  get isFlushing(): boolean {
+    return this.flush !== undefined && this.flush.phase !== 'over';
+  }
+
+  #flushHeard(flush: Flush, by: number): void {
+    const { x, request, phase } = flush;
+    const node = this.nodes[x]!;
+    flush.heard |= 1 << by;
+    if (!this.#isEnough(flush.heard, 'write', node.page) && !this.#has(`flush-${phase}-of-one`)) return;
+    if (phase === 'clocks') {
+      request.stamp = above(Math.max(this.#wall(node), node.highest), flusher);
+      Object.assign(flush, { phase: 'stamp', heard: 0 });
+      this.#learnFlush(node, request.stamp);
+      this.#sendAll(x, { t: 'flush', s: request.stamp });
+      this.#flushHeard(flush, x);
+    } else {
+      flush.phase = 'over';
+      flush.isUnheard = this.nodes.some(
+        ({ lane, floor }) => lane !== undefined && lane.r !== 0 && floor === 0,
+      );
+      Object.assign(request, { state: 'ok', out: 'ok', end: this.#now++ });
+    }
+  }
+
+  /** `y` gets a message of a flush. False for any other. */
+  #serveFlush(x: number, y: number, { t, s = 0 }: Message): boolean {
+    const { flush } = this;
+    const node = this.nodes[y]!;
+    if (t === 'clock') this.#send(y, x, { t: 'clocks', s: Math.max(this.#wall(node), node.highest) });
+    else if (t === 'flush') {
+      this.#learnFlush(node, s);
+      this.#send(y, x, { t: 'stamp' });
+    } else if (t !== 'clocks' && t !== 'stamp') return false;
+    else if (flush?.phase === t) {
+      node.highest = Math.max(node.highest, s);
+      this.#flushHeard(flush, x);
+    }
+    return true;
+  }
+
+  giveUpFlush(): void {
+    if (this.flush?.phase === 'clocks') this.flush.request.state = 'fail';
+    if (this.flush !== undefined) this.flush.phase = 'over';
   }
 
   // A coordinator.
@@ -308,7 +488,9 @@ class World {
     const rest = {
       base: [none, none],
       pending: {},
+      carried: {},
       isOpen: false,
+      floor: 0,
       top: 0,
       out: '',
       record: undefined,
@@ -346,7 +528,7 @@ class World {
     const heard = isOpen ? 0 : 1 << x;
     Object.assign(lane, { phase: 'look', heard, refused: isOpen ? 1 << x : 0, q: ++this.#questions });
     Object.assign(lane, {
-      seen: isOpen ? none : node.rows[key]!,
+      seen: isOpen ? none : this.#told(node, key),
       page: lane.r === 0 ? node.page : lane.page,
     });
     this.#sendAll(x, { t: 'look', key, q: lane.q });
@@ -358,7 +540,8 @@ class World {
     const all = 2 ** this.#count - 1;
     if (this.#isEnough(lane.heard, 'ask', page)) {
       lane.request.isFast = true;
-      this.#finish(lane, 'ok', lane.seen.v);
+      lane.request.wall = this.#wall(this.nodes[x]!);
+      this.#finish(lane, 'ok', shown(lane.seen.v, lane.request.wall)[0]);
     } else if (!this.#isEnough(all & ~lane.refused, 'ask', page)) {
       lane.isSlow = true;
       this.#go(x);
@@ -436,8 +619,11 @@ class World {
 
   #run(x: number, lane: Lane, isSure: boolean, guards?: readonly number[]): void {
     const node = this.nodes[x]!;
-    const rowOf = (key: number): Row => newest(lane.pending[key], lane.base[key]!);
-    const { out, writes } = execute(lane.request, (key) => rowOf(key).v);
+    const { request, pending, base } = lane;
+    const rowOf = (key: number): Row =>
+      this.#has('pending-outlives-flush') ? (pending[key] ?? base[key]!) : newest(pending[key], base[key]!);
+    Object.assign(request, { wall: this.#wall(node), stamp: 0 });
+    const { out, writes } = execute(request, (key) => rowOf(key).v);
     if (Object.keys(writes).length === 0 && (!lane.isOpen || this.#has('undecided-shown'))) {
       if (isSure || this.#has('memory-unconfirmed')) this.#finish(lane, 'ok', out);
       else {
@@ -446,18 +632,20 @@ class World {
       }
       return;
     }
-    lane.top = above(Math.max(node.clock, lane.top, rowOf(0).s, rowOf(1).s), x);
+    lane.top = above(Math.max(request.wall, node.floor, lane.top, rowOf(0).s, rowOf(1).s), x);
+    lane.carried = pending;
     const rows: Rows = this.#has('pending-dropped') ? {} : { ...lane.pending };
     for (const [key, v] of Object.entries(writes)) {
       rows[Number(key)] = { s: lane.top, v };
       lane.writtenIn[Number(key)] = lane.n + 1;
+      request.stamp = lane.top;
     }
     const record = { r: lane.r, n: ++lane.n, rows, page: lane.page, cleared: false };
     Object.assign(lane, { phase: 'write', out, heard: 0, refused: 0, record, pending: rows, isOpen: true });
-    lane.guards = guards;
+    Object.assign(lane, { guards, floor: node.floor });
     const mayTake = guards === undefined || this.#has('guarded-taken-first');
     if (mayTake && this.#take(node, record, lane.decided) === 'stored') lane.heard = 1 << x;
-    this.#sendAll(x, { t: 'write', record, decided: lane.decided, guards });
+    this.#sendAll(x, { t: 'write', record, decided: lane.decided, guards, s: node.floor });
     if (this.#isEnough(lane.heard, 'write', lane.page)) this.#decide(x, lane);
   }
 
@@ -496,6 +684,7 @@ class World {
   deliver(x: number, y: number, m: Message): void {
     const node = this.nodes[y]!;
     if (!node.isUp) return;
+    if (this.#serveFlush(x, y, m)) return;
     if (m.t === 'repair') this.merge(node, m.key!, m.row!);
     else if (!this.#serve(x, y, node, m) && node.lane !== undefined) this.#hear(x, y, node.lane, m);
   }
@@ -510,7 +699,7 @@ class World {
     switch (m.t) {
       case 'look':
         if (this.#isOpen(node, m.key!)) answer('busy', { q: m.q! });
-        else answer('seen', { q: m.q!, row: node.rows[m.key!]! });
+        else answer('seen', { q: m.q!, row: this.#told(node, m.key!) });
         return true;
       case 'ask':
         if (r < promised) answer('no');
@@ -525,8 +714,11 @@ class World {
         return true;
       case 'write': {
         const isUnmet = m.guards?.some((s, key) => s !== node.rows[key]!.s) && !this.#has('guards-ignored');
-        const t = isUnmet ? 'no' : this.#take(node, m.record!, m.decided);
-        if (t !== 'late') answer(t, { n: m.record!.n });
+        const isDead =
+          Object.values(m.record!.rows).some(({ s }) => s <= node.floor && s > m.s!) &&
+          !this.#has('record-below-flush');
+        const t = isUnmet ? 'no' : isDead ? 'dead' : this.#take(node, m.record!, m.decided);
+        if (t !== 'late') answer(t, { n: m.record!.n, s: node.floor });
         return true;
       }
       case 'done':
@@ -546,6 +738,7 @@ class World {
 
   /** As a coordinator. */
   #hear(x: number, y: number, lane: Lane, m: Message): void {
+    for (const { s } of m.rows ?? [m.row ?? none]) this.#learnFlush(this.nodes[y]!, s);
     if (m.t === 'seen' || m.t === 'busy') {
       if (lane.phase !== 'look' || m.q !== lane.q) return;
       if (m.t === 'busy') lane.refused |= 1 << x;
@@ -572,6 +765,14 @@ class World {
       lane.heard |= 1 << x;
       if (lane.guards !== undefined) this.#met(y, lane);
       if (this.#isEnough(lane.heard, 'write', lane.page)) this.#decide(y, lane);
+    } else if (m.t === 'dead' && lane.phase === 'write' && m.n === lane.n) {
+      this.#learnFlush(this.nodes[y]!, m.s!);
+      // Whoever leads next may find the record: what is written anew must not be alive in it.
+      if (lane.request.stamp > m.s!) this.giveUp(y);
+      else {
+        lane.pending = lane.carried;
+        this.#go(y);
+      }
     } else if (m.t === 'no' && lane.phase !== 'idle' && lane.phase !== 'look') this.#refused(x, y, lane, m);
   }
 
@@ -579,7 +780,7 @@ class World {
     const { record, decided } = lane;
     lane.guards = undefined;
     if (this.#take(this.nodes[x]!, record!, decided) === 'stored') lane.heard |= 1 << x;
-    this.#sendAll(x, { t: 'write', record, decided });
+    this.#sendAll(x, { t: 'write', record, decided, s: lane.floor });
   }
 
   #refused(x: number, y: number, lane: Lane, m: Message): void {
@@ -609,6 +810,7 @@ class World {
   crash(x: number): void {
     const node = this.nodes[x]!;
     if (node.lane !== undefined && node.lane.phase !== 'idle') node.lane.request.told = this.#now++;
+    if (this.flush?.x === x) this.giveUpFlush();
     const promised = this.#has('promise-lost') ? 0 : node.promised;
     Object.assign(node, { isUp: false, lane: undefined, isApplied: false, promised });
   }
@@ -617,7 +819,14 @@ class World {
   lose(x: number): void {
     if (this.#isChanging || this.nodes.some(({ isLost, isUp }) => isLost || !isUp)) return;
     this.crash(x);
-    Object.assign(this.nodes[x]!, { isLost: true, promised: 0, record: undefined, rows: [none, none] });
+    Object.assign(this.nodes[x]!, {
+      isLost: true,
+      promised: 0,
+      record: undefined,
+      rows: [none, none],
+      floor: 0,
+      highest: 0,
+    });
   }
 
   /** Up again; after a loss only when all others told what they hold. */
@@ -634,6 +843,7 @@ class World {
         if (!this.#has('promise-not-relearned')) node.promised = Math.max(node.promised, promised);
         const isLater = compare(idOf(record), idOf(node.record)) > 0;
         if (isLater && !this.#has('record-not-relearned')) node.record = { ...record! };
+        if (record !== undefined) this.#observe(node, record);
       }
     }
     Object.assign(node, { isUp: true, isLost: false });
@@ -643,9 +853,10 @@ class World {
   #reborn(x: number): void {
     for (const [y, { lane }] of this.nodes.entries()) {
       const at = x * this.#count + y;
-      this.pipes[at] = this.pipes[at]!.filter(({ t }) => t !== 'stored');
+      this.pipes[at] = this.pipes[at]!.filter(({ t }) => t !== 'stored' && t !== 'stamp');
       if (lane?.phase === 'write') lane.heard &= ~(1 << x);
     }
+    if (this.flush?.phase === 'stamp') this.flush.heard &= ~(1 << x);
   }
 
   /** A node turns to the next page of the change of owners: when all know this one, and the newcomer has the rows. */
@@ -676,18 +887,28 @@ function generator(seed: number): (below: number) => number {
   };
 }
 
-/** One random history. False if no order explains it, or nobody answers any more when all is well again. */
+/** One random history. False if it is not as promised, or nobody answers any more when all is well again. */
 export function holds(seed: number, options: ModelOptions = {}): boolean {
   const random = generator(seed);
   const total = 3 + random(5);
   const newRequest = (id: string, kind: string): Request => ({
     ...{ id, kind, key: random(2), expect: '', state: 'new', out: '', isFast: false },
     ...{ begin: 0, end: Number.POSITIVE_INFINITY, told: Number.POSITIVE_INFINITY },
+    ...{ ttl: options.isExpiring && random(2) === 0 ? (1 + random(6)) * tick : 0, wall: 0, stamp: 0 },
   });
-  const requests = Array.from({ length: total }, (_, i) =>
-    newRequest('abcdefgh'[i]!, kinds[random(kinds.length)]!),
-  );
-  const world = new World(options, () => (random(3) === 0 ? random(5) * 8000 : 0));
+  const kindOf = (i: number): string => {
+    if (options.wish === 'expired-for-good') return i === 0 ? 'set' : 'get';
+    return options.isExpiring && random(2) === 0 ? ['get', 'set'][random(2)]! : kinds[random(kinds.length)]!;
+  };
+  const requests = Array.from({ length: total }, (_, i) => newRequest('abcdefgh'[i]!, kindOf(i)));
+  const world = new World(options, () => {
+    if (options.hasOneClock) return 0;
+    if (options.isExpiring) return random(5) * tick;
+    return random(3) === 0 ? random(5) * 8000 : 0;
+  });
+  // The flush comes before this request. In half of the histories clients wait for it, and it for them.
+  const flushAt = options.isFlushing ? 1 + random(total - 1) : -1;
+  const isFlushAlone = options.isFlushing && random(2) === 0;
   const count = world.nodes.length;
   const trouble = random(4);
   let next = 0;
@@ -697,7 +918,11 @@ export function holds(seed: number, options: ModelOptions = {}): boolean {
     const dice = random(1000);
     const x = random(count);
     const node = world.nodes[x]!;
-    if (dice < 90) {
+    if (dice < 90 && next === flushAt && world.flush === undefined) {
+      if (node.isUp && !(isFlushAlone && isBusy())) world.beginFlush(x, newRequest('!', 'flush'));
+    } else if (dice < 90 && isFlushAlone && world.isFlushing) {
+      if (random(20) === 0) world.giveUpFlush();
+    } else if (dice < 90) {
       if (next >= total || !node.isUp || world.isBusy(x) || !world.isOwner(x)) continue;
       requests[next]!.expect = random(2) === 0 ? '' : valueSeen;
       world.requests.push(requests[next]!);
@@ -730,7 +955,7 @@ export function holds(seed: number, options: ModelOptions = {}): boolean {
     const last = requests[next - 1];
     if (last?.state === 'ok' && last.kind === 'get') valueSeen = last.out;
   }
-  return isAnswered(world, random, newRequest) && isLinearizable(world.requests);
+  return isAnswered(world, random, newRequest) && isAsPromised(world, options);
 }
 
 /** Faults end. Whoever is asked now must answer. */
