@@ -29,6 +29,12 @@ export function expectKind({ kind }: Pick<Collection, 'kind'>, expected: number)
   if (kind !== 0 && kind !== expected) refuse(ERROR_WRONG_TYPE);
 }
 
+/** As `expectKind`, before a change: a key that is not there becomes of this kind when a value is set. */
+export function expectWritable(collection: Collection, kind: number): void {
+  expectKind(collection, kind);
+  collection.kindNew = kind;
+}
+
 /** A command that only looks at collections of one kind. */
 export function reading(kind: number, run: CollectionRun): Handler {
   return readingAny((call, ...collections) => {
@@ -81,10 +87,7 @@ export function readingAny(run: CollectionRun): Handler {
 /** A command that changes collections of one kind; a key that is not there becomes one when a value is set. */
 export function writing(kind: number, run: CollectionRun): Handler {
   return writingAny((call, ...collections) => {
-    for (const collection of collections) {
-      expectKind(collection, kind);
-      collection.kindNew = kind;
-    }
+    for (const collection of collections) expectWritable(collection, kind);
     return run(call, ...collections);
   });
 }

@@ -1,5 +1,7 @@
 /**
  * Hashes: a field is the name of a value. The order in which fields are told is that of their bytes.
+ *
+ * Checks stand in the order that Redis has them in: a wrong argument is told before a key of another type.
  */
 
 import { type ByteString, byteString, bytesOf } from '../base/bytes.ts';
@@ -8,16 +10,25 @@ import { MapReply, OK, type RespValue } from '../resp/value.ts';
 import type { Collection } from '../rows/collection.ts';
 import { KIND_HASH } from '../rows/names.ts';
 import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from './arguments.ts';
-import { reading, readingValues, writing } from './collections.ts';
+import {
+  expectKind,
+  expectWritable,
+  reading,
+  readingAny,
+  readingValues,
+  writing,
+  writingAny,
+} from './collections.ts';
 import type { Call, HandlerTable } from './command.ts';
 import { addLongDoubles, formatLongDouble, LONG_DOUBLE_ZERO, parseLongDouble } from './long-double.ts';
 import { pickCounted, pickWithRepeats, randomOf } from './pick-random.ts';
 import { errorReply } from './replies.ts';
-import { scanCollection } from './scan-collection.ts';
+import { scanning } from './scan-collection.ts';
 
 const errorNotInteger = errorReply('ERR hash value is not an integer');
 const errorNotFloat = errorReply('ERR hash value is not a float');
 const errorFloat = errorReply('ERR value is not a valid float');
+const errorInfinite = errorReply('ERR value is NaN or Infinity');
 const errorOverflow = errorReply('ERR increment or decrement would overflow');
 const errorFloatOverflow = errorReply('ERR increment would produce NaN or Infinity');
 
@@ -28,6 +39,7 @@ function arityError(name: string): never {
 /** Sets pairs that begin at an argument. @returns how many fields are new */
 function setPairs({ args, command }: Call, hash: Collection, from: number): number {
   if ((args.length - from) % 2 !== 0) arityError(command.fullName);
+  expectWritable(hash, KIND_HASH);
   const before = hash.size;
   for (let at = from; at < args.length; at += 2) hash.set(byteString(args[at]!), args[at + 1]!);
   return hash.size - before;
@@ -43,6 +55,7 @@ function hsetnx(call: Call, hash: Collection): RespValue {
 /** What becomes of a field keeps its time of expiry. */
 function hincrby({ args }: Call, hash: Collection): RespValue {
   const by = BigInt(integerOf(args[3]!));
+  expectWritable(hash, KIND_HASH);
   const field = byteString(args[2]!);
   const current = hash.get(field);
   const old = current === undefined ? 0n : parseInteger64(current.value);
@@ -55,6 +68,8 @@ function hincrby({ args }: Call, hash: Collection): RespValue {
 
 function hincrbyfloat({ args }: Call, hash: Collection): RespValue {
   const by = parseLongDouble(byteString(args[3]!)) ?? refuse(errorFloat);
+  if (by.infinite) refuse(errorInfinite);
+  expectWritable(hash, KIND_HASH);
   const field = byteString(args[2]!);
   const current = hash.get(field);
   const old = current === undefined ? LONG_DOUBLE_ZERO : parseLongDouble(byteString(current.value));
@@ -72,12 +87,13 @@ function pairsOf(hash: Collection, fields: readonly ByteString[]): [RespValue, R
 /** With `count` below 0 a field may come again. With values the pairs are flat in RESP2. */
 function hrandfield(call: Call, hash: Collection): RespValue {
   const { args, session } = call;
-  if (args.length === 2) {
+  const count = args.length > 2 ? clampedIntegerOf(args[2]!) : undefined;
+  if (args.length > 4 || (args.length === 4 && !isWord(args[3]!, 'WITHVALUES'))) syntaxError();
+  expectKind(hash, KIND_HASH);
+  if (count === undefined) {
     const [field] = pickWithRepeats(randomOf(call), hash, 1);
     return field === undefined ? null : bytesOf(field);
   }
-  const count = clampedIntegerOf(args[2]!);
-  if (args.length > 4 || (args.length === 4 && !isWord(args[3]!, 'WITHVALUES'))) syntaxError();
   const picked = pickCounted(randomOf(call), hash, count);
   if (args.length === 3) return picked.map(bytesOf);
   const pairs = pairsOf(hash, picked);
@@ -85,8 +101,8 @@ function hrandfield(call: Call, hash: Collection): RespValue {
 }
 
 export const HASHES_HANDLERS: HandlerTable = {
-  hset: writing(KIND_HASH, (call, hash) => setPairs(call, hash!, 2)),
-  hmset: writing(KIND_HASH, (call, hash) => {
+  hset: writingAny((call, hash) => setPairs(call, hash!, 2)),
+  hmset: writingAny((call, hash) => {
     setPairs(call, hash!, 2);
     return OK;
   }),
@@ -94,8 +110,8 @@ export const HASHES_HANDLERS: HandlerTable = {
   hdel: writing(KIND_HASH, ({ args }, hash) =>
     args.slice(2).reduce((count, field) => count + (hash!.delete(byteString(field)) ? 1 : 0), 0),
   ),
-  hincrby: writing(KIND_HASH, (call, hash) => hincrby(call, hash!)),
-  hincrbyfloat: writing(KIND_HASH, (call, hash) => hincrbyfloat(call, hash!)),
+  hincrby: writingAny((call, hash) => hincrby(call, hash!)),
+  hincrbyfloat: writingAny((call, hash) => hincrbyfloat(call, hash!)),
   hget: readingValues(KIND_HASH, (call, hash) => hash.get(call.text(2))?.value ?? null),
   hmget: readingValues(KIND_HASH, ({ args }, hash) =>
     args.slice(2).map((field) => hash.get(byteString(field))?.value ?? null),
@@ -106,13 +122,10 @@ export const HASHES_HANDLERS: HandlerTable = {
   hlen: readingValues(KIND_HASH, (_, hash) => hash.size),
   hexists: readingValues(KIND_HASH, (call, hash) => (hash.get(call.text(2)) === undefined ? 0 : 1)),
   hstrlen: readingValues(KIND_HASH, (call, hash) => hash.get(call.text(2))?.value.length ?? 0),
-  hrandfield: reading(KIND_HASH, (call, hash) => hrandfield(call, hash!)),
-  hscan: reading(KIND_HASH, (call, hash) =>
-    scanCollection(
-      call,
-      hash!,
-      (field, { value }, isBrief) => (isBrief ? [bytesOf(field)] : [bytesOf(field), value]),
-      'NOVALUES',
-    ),
+  hrandfield: readingAny((call, hash) => hrandfield(call, hash!)),
+  hscan: scanning(
+    KIND_HASH,
+    (field, { value }, isBrief) => (isBrief ? [bytesOf(field)] : [bytesOf(field), value]),
+    'NOVALUES',
   ),
 };

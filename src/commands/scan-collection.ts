@@ -10,7 +10,8 @@ import { parseSafeInteger } from '../resp/number.ts';
 import type { RespValue } from '../resp/value.ts';
 import type { Collection, NamedValue } from '../rows/collection.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
-import type { Call } from './command.ts';
+import { expectKind, readingAny } from './collections.ts';
+import type { Call, Handler } from './command.ts';
 import { encodingOf } from './encodings.ts';
 import { errorReply } from './replies.ts';
 
@@ -40,18 +41,21 @@ function optionsOf(args: readonly Uint8Array[], word: string | undefined) {
   return { pattern, count, hasWord };
 }
 
+/** What is answered of a name; `isBrief` where the client gave the word. */
+type Show = (name: ByteString, value: NamedValue, isBrief: boolean) => readonly RespValue[];
+
 /**
- * @param show what is answered of a name; `isBrief` where the client gave the word
+ * The command that scans collections of one kind.
  * @param word of the command: NOVALUES
  */
-export function scanCollection(
-  { args }: Call,
-  collection: Collection,
-  show: (name: ByteString, value: NamedValue, isBrief: boolean) => readonly RespValue[],
-  word?: string,
-): RespValue {
+export function scanning(kind: number, show: Show, word?: string): Handler {
+  return readingAny((call, collection) => page(call, collection!, kind, show, word));
+}
+
+function page({ args }: Call, collection: Collection, kind: number, show: Show, word?: string): RespValue {
   const cursor = args[2]!.length === 0 ? 0 : parseSafeInteger(args[2]!);
   if (cursor === undefined || cursor < 0) refuse(errorCursor);
+  expectKind(collection, kind);
   // Nobody looks at the options then, as in Redis.
   if (collection.kind === 0) return [bytesOf('0'), []];
   const { pattern, count, hasWord } = optionsOf(args, word);

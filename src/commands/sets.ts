@@ -12,7 +12,7 @@ import { expectKind, reading, readingAny, readingValues, writing, writingAny } f
 import type { Call, Handler, HandlerTable } from './command.ts';
 import { pickCounted, pickSome, pickWithRepeats, randomOf } from './pick-random.ts';
 import { errorReply } from './replies.ts';
-import { scanCollection } from './scan-collection.ts';
+import { scanning } from './scan-collection.ts';
 
 const errorNotPositive = errorReply('ERR value is out of range, must be positive');
 const errorKeyCount = errorReply('ERR numkeys should be greater than 0');
@@ -159,5 +159,5 @@ export const SETS_HANDLERS: HandlerTable = {
   sunionstore: stored(union),
   sdiff: combined(difference),
   sdiffstore: stored(difference),
-  sscan: reading(KIND_SET, (call, set) => scanCollection(call, set!, (member) => [bytesOf(member)])),
+  sscan: scanning(KIND_SET, (member) => [bytesOf(member)]),
 };

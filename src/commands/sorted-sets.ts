@@ -10,11 +10,11 @@ import { scoreOfValue } from '../rows/entries.ts';
 import { KIND_SORTED_SET } from '../rows/names.ts';
 import type { Values } from '../rows/values.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
-import { expectKind, reading, readingAny, readingValues, writing, writingAny } from './collections.ts';
+import { expectKind, readingAny, readingValues, writing, writingAny } from './collections.ts';
 import type { Call, Handler, HandlerTable } from './command.ts';
 import { pickCounted, pickWithRepeats, randomOf } from './pick-random.ts';
 import { errorReply } from './replies.ts';
-import { scanCollection } from './scan-collection.ts';
+import { scanning } from './scan-collection.ts';
 import { rankOf, type Scored, scoredBetween, scoreOf, setScore } from './score-order.ts';
 import { type RangeBy, rangeOf, rangeQueryOf } from './score-ranges.ts';
 import { positiveOf, replaceAll } from './sets.ts';
@@ -282,10 +282,8 @@ export const SORTED_SETS_HANDLERS: HandlerTable = {
     zmpop(call);
   },
   zrandmember: readingAny((call, set) => zrandmember(call, set!)),
-  zscan: reading(KIND_SORTED_SET, (call, set) =>
-    scanCollection(call, set!, (member, value) => [
-      bytesOf(member),
-      bytesOf(formatDouble(scoreOfValue(value))),
-    ]),
-  ),
+  zscan: scanning(KIND_SORTED_SET, (member, value) => [
+    bytesOf(member),
+    bytesOf(formatDouble(scoreOfValue(value))),
+  ]),
 };

@@ -6,9 +6,10 @@
 
 import { type ByteString, byteString, bytesOf } from '../base/bytes.ts';
 import { MapReply, NULL_ARRAY, OK, type RespValue } from '../resp/value.ts';
+import type { Collection } from '../rows/collection.ts';
 import { KIND_STREAM } from '../rows/names.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
-import { reading, writing } from './collections.ts';
+import { reading, readingAny, writing, writingAny } from './collections.ts';
 import type { Call, Handler, HandlerTable } from './command.ts';
 import { ERROR_NO_KEY, errorReply } from './replies.ts';
 import {
@@ -23,7 +24,7 @@ import {
   type StreamId,
   strictIdOf,
 } from './stream.ts';
-import { boundOf, entryReply, readOptionsOf, streamsReply } from './streams.ts';
+import { boundOf, entryReply, readOptionsOf, streamsReply, streamToRead, streamToWrite } from './streams.ts';
 
 const errorNoStream = errorReply(
   'ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.',
@@ -87,7 +88,7 @@ function positionOf(stream: Stream, bytes: Uint8Array): StreamId {
   return byteString(bytes) === '$' ? stream.facts.lastId : rangeIdOf(bytes);
 }
 
-function create({ args }: Call, stream: Stream): RespValue {
+function create({ args }: Call, values: Collection): RespValue {
   let isMade = false;
   let entriesRead = READ_UNKNOWN;
   for (let at = 5; at < args.length; at++) {
@@ -95,6 +96,7 @@ function create({ args }: Call, stream: Stream): RespValue {
     else if (isWord(args[at]!, 'ENTRIESREAD')) entriesRead = entriesReadOf(args, at++);
     else syntaxError();
   }
+  const stream = streamToWrite(values);
   if (!stream.exists && !isMade) refuse(errorNoStream);
   const group = byteString(args[3]!);
   const lastId = positionOf(stream, args[4]!);
@@ -104,24 +106,31 @@ function create({ args }: Call, stream: Stream): RespValue {
   return OK;
 }
 
+/** The group that a subcommand of XGROUP names, which must be there. */
+function groupOf(call: Call, stream: Stream): ByteString {
+  if (!stream.exists) refuse(errorNoStream);
+  const group = call.text(3);
+  if (stream.group(group) === undefined) noGroup(call.args[3]!, call.args[2]!, 'XGROUP');
+  return group;
+}
+
 /** A subcommand of XGROUP on a group that must be there. */
 function ofGroup(run: (call: Call, stream: Stream, group: ByteString) => RespValue) {
   return writing(KIND_STREAM, (call, values) => {
     const stream = new Stream(values!);
-    if (!stream.exists) refuse(errorNoStream);
-    const group = call.text(3);
-    if (stream.group(group) === undefined) noGroup(call.args[3]!, call.args[2]!, 'XGROUP');
-    return run(call, stream, group);
+    return run(call, stream, groupOf(call, stream));
   });
 }
 
-function setid({ args }: Call, stream: Stream, group: ByteString): RespValue {
+function setid(call: Call, values: Collection): RespValue {
+  const { args } = call;
   let entriesRead = READ_UNKNOWN;
   for (let at = 5; at < args.length; at++) {
     if (isWord(args[at]!, 'ENTRIESREAD')) entriesRead = entriesReadOf(args, at++);
     else syntaxError();
   }
-  stream.setGroup(group, { lastId: positionOf(stream, args[4]!), entriesRead });
+  const stream = streamToWrite(values);
+  stream.setGroup(groupOf(call, stream), { lastId: positionOf(stream, args[4]!), entriesRead });
   return OK;
 }
 
@@ -186,19 +195,21 @@ function history(
   });
 }
 
-function xreadgroup(call: Call, streams: readonly Stream[]): RespValue {
+function xreadgroup(call: Call, all: readonly Collection[]): RespValue {
   const { args, data } = call;
   if (!isWord(args[1]!, 'GROUP')) syntaxError();
   const [group, consumer] = [call.text(2), call.text(3)];
   const options = readOptionsOf(call, 4, true);
   const { streamsAt, ids, count } = options;
-  for (const [at, id] of ids.entries()) {
-    if (streams[at]!.group(group) === undefined)
+  const streams = ids.map((id, at) => {
+    const stream = streamToWrite(all[at]!);
+    if (stream.group(group) === undefined)
       noGroup(args[2]!, args[streamsAt + at]!, ' in XREADGROUP with GROUP option');
     const text = byteString(id);
     if (text === '$') refuse(errorMeaningless);
     if (text !== '>') strictIdOf(id);
-  }
+    return stream;
+  });
   const wall = data.wall();
   const found = streams.flatMap((stream, at): (readonly [RespValue, RespValue])[] => {
     const isNew = byteString(ids[at]!) === '>';
@@ -223,7 +234,7 @@ function idleOf({ deliveredAt }: Pick<Pending, 'deliveredAt'>, wall: number): nu
   return Math.max(0, wall - deliveredAt);
 }
 
-function xpending({ args, data }: Call, stream: Stream): RespValue {
+function xpending({ args, data }: Call, values: Collection): RespValue {
   const isWhole = args.length === 3;
   const isIdle = !isWhole && isWord(args[3]!, 'IDLE');
   const rest = isIdle ? args.slice(5) : args.slice(3);
@@ -231,6 +242,7 @@ function xpending({ args, data }: Call, stream: Stream): RespValue {
   const minIdle = isIdle ? clampedIntegerOf(args[4]!) : 0;
   const count = isWhole ? 0 : Math.max(0, clampedIntegerOf(rest[2]!));
   const [from, to] = isWhole ? [ID_MIN, ID_MAX] : [boundOf(rest[0]!, true), boundOf(rest[1]!, false)];
+  const stream = streamToRead(values);
   const group = byteString(args[2]!);
   if (stream.group(group) === undefined) noGroup(args[2]!, args[1]!);
   const pending = stream.pending(group);
@@ -343,7 +355,7 @@ function xclaim({ args, data }: Call, stream: Stream): RespValue {
   return claimed;
 }
 
-function xautoclaim({ args, data }: Call, stream: Stream): RespValue {
+function xautoclaim({ args, data }: Call, values: Collection): RespValue {
   const minIdle = Math.max(0, clampedIntegerOf(args[4]!, errorAutoIdle));
   const from = boundOf(args[5]!, true);
   let count = claimedDefault;
@@ -355,6 +367,7 @@ function xautoclaim({ args, data }: Call, stream: Stream): RespValue {
     } else if (isWord(args[at]!, 'JUSTID')) isBrief = true;
     else syntaxError();
   }
+  const stream = streamToWrite(values);
   const [group, consumer] = [byteString(args[2]!), byteString(args[3]!)];
   if (stream.group(group) === undefined) noGroup(args[2]!, args[1]!);
   const wall = data.wall();
@@ -490,16 +503,11 @@ const atStream = (run: (call: Call, stream: Stream) => RespValue) =>
   reading(KIND_STREAM, (call, values) => run(call, new Stream(values!)));
 
 /** XREADGROUP without a wait. */
-export const READ_GROUP: Handler = writing(KIND_STREAM, (call, ...all) =>
-  xreadgroup(
-    call,
-    all.map((values) => new Stream(values)),
-  ),
-);
+export const READ_GROUP: Handler = writingAny((call, ...all) => xreadgroup(call, all));
 
 export const STREAM_GROUPS_HANDLERS: HandlerTable = {
-  'xgroup|create': onStream(create),
-  'xgroup|setid': ofGroup(setid),
+  'xgroup|create': writingAny((call, values) => create(call, values!)),
+  'xgroup|setid': writingAny((call, values) => setid(call, values!)),
   'xgroup|createconsumer': ofGroup(createConsumer),
   'xgroup|delconsumer': ofGroup(removeConsumer),
   'xgroup|destroy': writing(KIND_STREAM, (call, values) => {
@@ -511,8 +519,8 @@ export const STREAM_GROUPS_HANDLERS: HandlerTable = {
   }),
   xack: onStream(xack),
   xclaim: onStream(xclaim),
-  xautoclaim: onStream(xautoclaim),
-  xpending: atStream(xpending),
+  xautoclaim: writingAny((call, values) => xautoclaim(call, values!)),
+  xpending: readingAny((call, values) => xpending(call, values!)),
   'xinfo|stream': atStream(infoStream),
   'xinfo|groups': atStream(infoGroups),
   'xinfo|consumers': atStream(infoConsumers),

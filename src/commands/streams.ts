@@ -6,9 +6,10 @@
 
 import { byteString } from '../base/bytes.ts';
 import { MapReply, NULL_ARRAY, OK, type RespValue } from '../resp/value.ts';
+import type { Collection } from '../rows/collection.ts';
 import { KIND_STREAM } from '../rows/names.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
-import { reading, writing } from './collections.ts';
+import { expectKind, expectWritable, reading, readingAny, writing, writingAny } from './collections.ts';
 import type { Call, Handler, HandlerTable } from './command.ts';
 import { ERROR_NO_KEY, errorReply } from './replies.ts';
 import {
@@ -55,6 +56,18 @@ const errorSetDeleted = errorReply(
   'ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id',
 );
 const errorAdded = errorReply('ERR entries_added must be positive');
+
+/** The stream under a key. Ends the command if the key is of another type. */
+export function streamToRead(values: Collection): Stream {
+  expectKind(values, KIND_STREAM);
+  return new Stream(values);
+}
+
+/** As `streamToRead`; a key that is not there may become a stream. */
+export function streamToWrite(values: Collection): Stream {
+  expectWritable(values, KIND_STREAM);
+  return new Stream(values);
+}
 
 /** An entry as it is told: its id, and its fields and values in one list. */
 export function entryReply(stream: Stream, entry: Entry): RespValue {
@@ -143,12 +156,13 @@ function nextId(stream: Stream, given: string, wall: number): { id: StreamId; is
   return { id, isOwn };
 }
 
-function xadd({ args, data }: Call, stream: Stream): RespValue {
+function xadd({ args, data }: Call, values: Collection): RespValue {
   const { trim, isOnly, idAt } = addOptionsOf(args, true);
   const fields = args.slice(idAt + 1);
   if (fields.length < 2 || fields.length % 2 === 1) refuse(errorArity);
   const given = byteString(args[idAt]!);
   if (parseId(given) === ID_MIN) refuse(errorZeroId);
+  const stream = streamToWrite(values);
   if (isOnly && !stream.exists) return null;
   const { id, isOwn } = nextId(stream, given, data.wall());
   stream.add(id, fields, isOwn);
@@ -165,7 +179,7 @@ export function boundOf(bytes: Uint8Array, isStart: boolean): StreamId {
   return (isStart ? idAfter(id) : idBefore(id)) ?? refuse(isStart ? errorStart : errorEnd);
 }
 
-function xrange({ args }: Call, stream: Stream, isReverse: boolean): RespValue {
+function xrange({ args }: Call, values: Collection, isReverse: boolean): RespValue {
   const [start, end] = isReverse ? [args[3]!, args[2]!] : [args[2]!, args[3]!];
   const [from, to] = [boundOf(start, true), boundOf(end, false)];
   let count = Number.POSITIVE_INFINITY;
@@ -173,6 +187,7 @@ function xrange({ args }: Call, stream: Stream, isReverse: boolean): RespValue {
     if (!isWord(args[at]!, 'COUNT') || at + 1 === args.length) syntaxError();
     count = Math.max(0, clampedIntegerOf(args[at + 1]!));
   }
+  const stream = streamToRead(values);
   if (!stream.exists) return [];
   if (count === 0) return NULL_ARRAY;
   return stream.range(from, to, count, isReverse).map((entry) => entryReply(stream, entry));
@@ -191,7 +206,7 @@ function xdel({ args }: Call, stream: Stream): RespValue {
   return count;
 }
 
-function xsetid({ args }: Call, stream: Stream): RespValue {
+function xsetid({ args }: Call, values: Collection): RespValue {
   const lastId = strictIdOf(args[2]!);
   let entriesAdded: number | undefined;
   let maxDeletedId: StreamId | undefined;
@@ -206,6 +221,7 @@ function xsetid({ args }: Call, stream: Stream): RespValue {
       if (lastId < maxDeletedId) refuse(errorSetDeleted);
     } else syntaxError();
   }
+  const stream = streamToWrite(values);
   if (!stream.exists) refuse(ERROR_NO_KEY);
   const { facts } = stream;
   const [top] = stream.range(ID_MIN, ID_MAX, 1, true);
@@ -267,14 +283,16 @@ export function streamsReply(call: Call, found: readonly (readonly [RespValue, R
   return call.session.protocol === 3 ? new MapReply(found) : found;
 }
 
-function xread(call: Call, streams: readonly Stream[]): RespValue {
+function xread(call: Call, all: readonly Collection[]): RespValue {
   const { count, streamsAt, ids } = readOptionsOf(call, 1, false);
   const after = ids.map((id, at) => {
+    const stream = streamToRead(all[at]!);
     const text = byteString(id);
     if (text === '>') refuse(errorGroupOnly);
-    return text === '$' ? streams[at]!.facts.lastId : strictIdOf(id);
+    return text === '$' ? stream.facts.lastId : strictIdOf(id);
   });
-  const found = streams.flatMap((stream, at): (readonly [RespValue, RespValue])[] => {
+  const found = all.flatMap((values, at): (readonly [RespValue, RespValue])[] => {
+    const stream = new Stream(values);
     const from = idAfter(after[at]!);
     const entries = from === undefined ? [] : stream.range(from, ID_MAX, count);
     if (entries.length === 0) return [];
@@ -284,22 +302,17 @@ function xread(call: Call, streams: readonly Stream[]): RespValue {
 }
 
 /** XREAD without a wait. */
-export const READ: Handler = reading(KIND_STREAM, (call, ...all) =>
-  xread(
-    call,
-    all.map((values) => new Stream(values)),
-  ),
-);
+export const READ: Handler = readingAny((call, ...all) => xread(call, all));
 
 export const STREAMS_HANDLERS: HandlerTable = {
-  xadd: writing(KIND_STREAM, (call, values) => xadd(call, new Stream(values!))),
+  xadd: writingAny((call, values) => xadd(call, values!)),
   xdel: writing(KIND_STREAM, (call, values) => xdel(call, new Stream(values!))),
   xlen: reading(KIND_STREAM, (_, values) => new Stream(values!).length),
-  xrange: reading(KIND_STREAM, (call, values) => xrange(call, new Stream(values!), false)),
-  xrevrange: reading(KIND_STREAM, (call, values) => xrange(call, new Stream(values!), true)),
-  xsetid: writing(KIND_STREAM, (call, values) => xsetid(call, new Stream(values!))),
-  xtrim: writing(KIND_STREAM, ({ args }, values) => {
+  xrange: readingAny((call, values) => xrange(call, values!, false)),
+  xrevrange: readingAny((call, values) => xrange(call, values!, true)),
+  xsetid: writingAny((call, values) => xsetid(call, values!)),
+  xtrim: writingAny(({ args }, values) => {
     const { trim } = addOptionsOf(args, false);
-    return trimmed(new Stream(values!), trim!);
+    return trimmed(streamToWrite(values!), trim!);
   }),
 };
