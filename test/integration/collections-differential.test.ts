@@ -1,6 +1,6 @@
 /**
- * Sets and sorted sets against the real thing: random commands, some of them wrong, get the replies that `redis-server` gives, over one
- * map and over a cluster of three processes, in both protocols, alone and in transactions.
+ * Hashes, sets and sorted sets against the real thing: random commands, some of them wrong, get the replies that `redis-server` gives, over
+ * one map and over a cluster of three processes, in both protocols, alone and in transactions.
  *
  * DURE_DIFFERENTIAL_SEEDS="1 2 3" chooses the seeds.
  */
@@ -9,9 +9,10 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
 import { ReplyParser } from '../../src/resp/reply-parser.ts';
-import { ErrorReply, type RespValue, SetReply } from '../../src/resp/value.ts';
+import type { RespValue } from '../../src/resp/value.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { CollectionCommands } from '../support/collection-commands.ts';
+import { comparable, itemsOf } from '../support/comparable.ts';
 import { encoded, fakeServer } from '../support/fake-facts.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
@@ -21,46 +22,6 @@ import { skipWithout } from '../support/tools.ts';
 const skip = skipWithout('redis-server');
 
 type Ask = (args: readonly string[]) => RespValue | Promise<RespValue>;
-
-const unordered = new Set(['smembers', 'sinter', 'sunion', 'sdiff']);
-const drawn = new Set(['spop', 'srandmember', 'zrandmember']);
-
-function itemsOf(reply: RespValue): readonly RespValue[] | undefined {
-  if (reply instanceof SetReply) return reply.items;
-  return Array.isArray(reply) ? reply : undefined;
-}
-
-/** Each member with its score. */
-function pairsOf(items: readonly RespValue[]): string[] {
-  return items.flatMap((item, at) => (at % 2 === 0 ? [show([item, items[at + 1]!])] : []));
-}
-
-/** Sines and cosines are not the same to the last digit everywhere. */
-function rounded(text: string): string {
-  return text.replace(/-?\d+\.\d{7,}(e[-+]\d+)?/g, (number) => Number(number).toFixed(6));
-}
-
-/** A reply made comparable: what has no order is sorted, of what chance chose only the form is left. */
-function comparable([name, ...args]: readonly string[], reply: RespValue): string {
-  const command = name!.toLowerCase();
-  const items = itemsOf(reply);
-  // Of several mistakes another one is told.
-  if (command.endsWith('scan') && reply instanceof ErrorReply) return '-an error';
-  if (reply instanceof ErrorReply || items === undefined)
-    return drawn.has(command) && reply instanceof Uint8Array ? 'a member' : rounded(show(reply));
-  const type = reply instanceof SetReply ? '~' : '';
-  if (drawn.has(command)) return `${type}${items.length} members`;
-  if (unordered.has(command)) return type + items.map(show).sort();
-  if (command === 'zscan') return rounded(show(pairsOf(itemsOf(items[1]!)!).sort()));
-  if (command === 'sscan') return show(itemsOf(items[1]!)!.map(show).sort());
-  if (command === 'ttl') return 'a time';
-  if (/^geo(search|radius)/.test(command)) {
-    const has = (word: RegExp): boolean => args.some((arg) => word.test(arg));
-    if (has(/^any$/i)) return `${items.length} places`;
-    if (!has(/^(asc|desc|count)$/i)) return rounded(items.map(show).sort().join(' '));
-  }
-  return `${args.length > 0 ? type : ''}${rounded(show(reply))}`;
-}
 
 /** Gives `count` commands to both, and fails at the first that is answered otherwise. */
 async function compare(redis: Ask, dure: Ask, seed: number, count: number): Promise<void> {
@@ -74,7 +35,7 @@ async function compare(redis: Ask, dure: Ask, seed: number, count: number): Prom
     const ours = comparable(args, ourReply);
     story.push(`${JSON.stringify(args)} → ${theirs}`);
     // Redis takes a negative cursor for a large one.
-    if (args[2] === '-1' && ours === '-an error') return;
+    if (args[2] === '-1' && ours === '-ERR invalid cursor') return;
     assert.equal(ours, theirs, `seed ${seed}:\n${story.slice(-25).join('\n')}`);
     if (!theirs.startsWith('-')) answered.add(args[0]!.toLowerCase());
   };
@@ -135,7 +96,7 @@ describe('collections answer as those of redis-server', { skip }, () => {
       // A run may leave a transaction open.
       await redis.ask(['RESET']);
       await redis.ask(['HELLO', protocol]);
-      await compare((args) => redis.ask(args), onOneMap(protocol), seed, 2000);
+      await compare((args) => redis.ask(args), onOneMap(protocol), seed, 2500);
     });
   }
 
@@ -154,7 +115,7 @@ describe('collections answer as those of redis-server', { skip }, () => {
         if (args[0] === 'MULTI' || args[0] === 'EXEC') isOpen = args[0] === 'MULTI';
         return client.ask(args);
       };
-      await compare((args) => redis.ask(args), dure, 1, 400);
+      await compare((args) => redis.ask(args), dure, 1, 500);
     } finally {
       for (const client of clients) client.end();
       await cluster.close();

@@ -9,135 +9,15 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
 import { ReplyParser } from '../../src/resp/reply-parser.ts';
-import { ErrorReply, MapReply, NULL_ARRAY, type RespValue } from '../../src/resp/value.ts';
+import { ErrorReply, type RespValue } from '../../src/resp/value.ts';
 import { encoded, fakeServer } from '../support/fake-facts.ts';
 import { FakeNode } from '../support/fake-node.ts';
-import { RedisClient, show } from '../support/redis-client.ts';
+import { RedisClient } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
+import { comparableOfStream, streamCommand } from '../support/stream-commands.ts';
 import { skipWithout } from '../support/tools.ts';
 
 const skip = skipWithout('redis-server');
-
-const few = (prng: Prng, make: () => string, most = 3): string[] =>
-  Array.from({ length: prng.between(1, most) }, make);
-
-/** A random command; ids grow slowly, so that some are too small. */
-function next(prng: Prng, turn: number): string[] {
-  const key = (): string => prng.pick(['s', 's', 's', 't', 'none', 'text']);
-  const id = (): string =>
-    `${Math.max(0, Math.floor(turn / 20) - prng.below(6))}${prng.pick(['', '-0', '-1', '-2', '-3'])}`;
-  const group = (): string => prng.pick(['g', 'g', 'h', 'nobody']);
-  const consumer = (): string => prng.pick(['alice', 'bob']);
-  const count = (): string[] => prng.pick([[], [], ['COUNT', '2'], ['COUNT', '0'], ['COUNT', 'x']]);
-  const bound = (): string => prng.pick(['-', '+', id(), id(), `(${id()}`]);
-  const maybe = (...words: string[]): string[] => (prng.chance(0.3) ? words : []);
-  const trim = (): string[] =>
-    prng.pick([
-      ['MAXLEN', '5'],
-      ['MAXLEN', '=', '3'],
-      ['MINID', id()],
-      ['MAXLEN', '-1'],
-      ['LIMIT', '3'],
-    ]);
-  const forms: (() => string[])[] = [
-    () => [
-      'XADD',
-      key(),
-      ...maybe('NOMKSTREAM'),
-      ...maybe(...trim()),
-      id(),
-      'f',
-      `v${turn}`,
-      ...maybe('g', 'w'),
-    ],
-    () => ['XADD', 's', `${Math.floor(turn / 20)}-*`, 'f', `v${turn}`],
-    () => ['XADD', key(), `${turn}-${prng.below(3)}`, 'f'],
-    () => ['XLEN', key()],
-    () => ['XRANGE', key(), bound(), bound(), ...count()],
-    () => ['XREVRANGE', key(), bound(), bound(), ...count()],
-    () => ['XDEL', key(), ...few(prng, id)],
-    () => ['XTRIM', key(), ...trim()],
-    () => ['XREAD', ...count(), 'STREAMS', 's', 't', id(), prng.pick([id(), '$', '>', 'x'])],
-    () => ['XREAD', 'STREAMS', 's'],
-    () => ['XGROUP', 'CREATE', key(), group(), prng.pick(['$', '0', id()]), ...maybe('MKSTREAM')],
-    () => ['XGROUP', 'SETID', key(), group(), prng.pick(['$', '0', id()])],
-    () => ['XGROUP', 'CREATECONSUMER', key(), group(), consumer()],
-    () => ['XGROUP', prng.pick(['DELCONSUMER', 'CREATECONSUMER']), key(), group(), consumer()],
-    () => (prng.chance(0.2) ? ['XGROUP', 'DESTROY', key(), group()] : ['XINFO', 'STREAM', key()]),
-    () => [
-      ...['XREADGROUP', 'GROUP', group(), consumer(), ...count(), ...maybe('NOACK'), 'STREAMS', key()],
-      prng.pick(['>', '>', '>', '0', id(), '$']),
-    ],
-    () => ['XACK', key(), group(), ...few(prng, id)],
-    () => ['XPENDING', key(), group()],
-    () => ['XPENDING', key(), group(), bound(), bound(), '10', ...maybe(consumer())],
-    () => [
-      'XCLAIM',
-      key(),
-      group(),
-      consumer(),
-      '0',
-      ...few(prng, id),
-      ...maybe('JUSTID'),
-      ...maybe('FORCE'),
-    ],
-    () => [
-      'XAUTOCLAIM',
-      key(),
-      group(),
-      consumer(),
-      '0',
-      bound(),
-      ...maybe('COUNT', '2'),
-      ...maybe('JUSTID'),
-    ],
-    () => ['XINFO', 'GROUPS', key()],
-    () => ['XINFO', 'CONSUMERS', key(), group()],
-    () => ['XSETID', key(), id(), ...maybe('ENTRIESADDED', '50', 'MAXDELETEDID', id())],
-    () => (prng.chance(0.2) ? ['DEL', key()] : ['TYPE', key()]),
-    () => ['SET', 'text', 'a'],
-  ];
-  return prng.pick(forms)();
-}
-
-/**
- * Fields that tell times, or how Redis keeps a stream. Since 7.2, and so here, who asked and got nothing is a consumer too: the
- * server may be older.
- */
-const untold = new Set([
-  '"consumers"',
-  '"idle"',
-  '"inactive"',
-  '"radix-tree-keys"',
-  '"radix-tree-nodes"',
-  '"seen-time"',
-]);
-
-function withoutTimes(reply: RespValue): RespValue {
-  // RESP2 has two ways to say nothing, which clients take for one.
-  if (reply === NULL_ARRAY) return null;
-  if (reply instanceof MapReply) {
-    const told = reply.pairs.filter(([name]) => !untold.has(show(name)));
-    return new MapReply(told.map(([name, value]) => [name, withoutTimes(value)]));
-  }
-  if (!Array.isArray(reply)) return reply;
-  // A map in RESP2 is a flat list.
-  const at = reply.findIndex((item, place) => place % 2 === 0 && untold.has(show(item)));
-  return at < 0 ? reply.map(withoutTimes) : withoutTimes([...reply.slice(0, at), ...reply.slice(at + 2)]);
-}
-
-function comparable(args: readonly string[], reply: RespValue): string {
-  if (/CONSUMER$/.test(args[1]!) && typeof reply === 'number') return 'a number';
-  // Of a key that is no stream Redis sometimes tells another mistake first.
-  if (args.includes('text') && reply instanceof ErrorReply) return 'an error';
-  if (args[1] === 'CONSUMERS' && Array.isArray(reply))
-    return show(reply.map(withoutTimes).filter((consumer) => !/"pending",? ?:? 0/.test(show(consumer))));
-  // Idle times.
-  if (args[0] === 'XPENDING' && args.length > 3 && Array.isArray(reply)) {
-    return show(reply.map((item) => (item as readonly RespValue[]).filter((_, at) => at !== 2)));
-  }
-  return show(withoutTimes(reply));
-}
 
 function onOneMap(protocol: string): (args: readonly string[]) => RespValue {
   const node = new FakeNode(3, 1024 ** 3);
@@ -176,11 +56,15 @@ describe('streams answer as those of redis-server', { skip }, () => {
       const story: string[] = [];
       const answered = new Set<string>();
       for (let turn = 1; turn <= 2000; turn++) {
-        const args = next(prng, turn);
+        const args = streamCommand(prng, turn);
         const reply = await redis.ask(args);
-        const theirs = comparable(args, reply);
+        const theirs = comparableOfStream(args, reply);
         story.push(`${args.join(' ')} → ${theirs}`);
-        assert.equal(comparable(args, ours(args)), theirs, `seed ${seed}:\n${story.slice(-30).join('\n')}`);
+        assert.equal(
+          comparableOfStream(args, ours(args)),
+          theirs,
+          `seed ${seed}:\n${story.slice(-30).join('\n')}`,
+        );
         if (!(reply instanceof ErrorReply))
           answered.add(args.slice(0, args[0] === 'XINFO' ? 2 : 1).join(' '));
       }

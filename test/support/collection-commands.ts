@@ -1,5 +1,5 @@
 /**
- * Random commands on sets and sorted sets, a few of them wrong. Keys and members are few, so that commands meet.
+ * Random commands on hashes, sets and sorted sets, a few of them wrong. Keys and members are few, so that commands meet.
  */
 
 import type { Prng } from '../../src/base/prng.ts';
@@ -14,7 +14,13 @@ export class CollectionCommands {
 
   constructor(prng: Prng) {
     this.#prng = prng;
-    this.#families = [this.#sets(), this.#sortedSets(), this.#sortedSetAlgebra(), this.#places()];
+    this.#families = [
+      this.#hashes(),
+      this.#sets(),
+      this.#sortedSets(),
+      this.#sortedSetAlgebra(),
+      this.#places(),
+    ];
   }
 
   /** A command, mostly as it should be, with keys of one slot. */
@@ -63,6 +69,34 @@ export class CollectionCommands {
     };
   }
 
+  /** Without times of single fields, which came with Redis 7.4. */
+  #hashes(): readonly (readonly [string, ...Make[]])[] {
+    const key = this.#word('{t}h1', '{t}h1', '{t}h1', '{t}h2', '{t}h2', '{t}none', '{t}text');
+    const field = this.#member;
+    const value = this.#word('0', '7', '-3', '1.5', '007', '9223372036854775807', 'x', '', 'ünï', '\0\r\n');
+    const pairs = this.#some(() => [...field(), ...value()]);
+    const drawn = this.#word('0', '2', '100', '-3', '2 WITHVALUES', '-3 withvalues', '2 x', 'x');
+    return [
+      ['hset', key, pairs],
+      ['hset', key, pairs],
+      ['hmset', key, pairs],
+      ['hsetnx', key, field, value],
+      ['hdel', key, this.#some(field)],
+      ['hincrby', key, field, this.#word('1', '-5', '0', '1000', '1.5', 'x')],
+      ['hincrbyfloat', key, field, this.#word('1', '-0.25', '1e3', '.5', 'x', '')],
+      ['hget', key, field],
+      ['hmget', key, this.#some(field)],
+      ['hgetall', key],
+      ['hkeys', key],
+      ['hvals', key],
+      ['hlen', key],
+      ['hexists', key, field],
+      ['hstrlen', key, field],
+      ['hrandfield', key, this.#maybe(drawn, 0.8)],
+      ['hscan', key, this.#word('0 COUNT 100'), this.#maybe(this.#word('MATCH *', 'MATCH [a-c]', 'count 0'))],
+    ];
+  }
+
   #sets(): readonly (readonly [string, ...Make[]])[] {
     const [key, member] = [this.#key, this.#member];
     const [keys, members] = [this.#some(key, 3), this.#some(member)];
@@ -95,7 +129,7 @@ export class CollectionCommands {
       ['type', key],
       ['del', key],
       ['set', this.#word('{t}text', '{t}s3'), member],
-      ['expire', key, this.#word('100')],
+      ['expire', key, this.#word('100000')],
       ['ttl', key],
     ];
   }

@@ -1,4 +1,4 @@
-/** Hashes, as a client sees them. */
+/** Hashes, as a client sees them. What Redis answers is compared in `test/integration/collections-differential.test.ts`. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -90,6 +90,34 @@ it('a field has a time to live of its own', () => {
   node.now += 10;
   assert.equal(client.ask('exists h'), ':0|');
   assert.equal(client.ask('hlen h'), ':0|');
+});
+
+it('the time of a field is given and told as seconds or milliseconds since 1970', () => {
+  // The clock of the node stands at 1700000000 s.
+  const { client, node } = plays(`
+    hset h a 1 b 2 c 3 d 4 → :4|
+    hexpireat h 1700000100 fields 2 a x → *2|:1|:-2|
+    hexpiretime h fields 3 a b x → *3|:1700000100|:-1|:-2|
+    hpexpiretime h fields 3 a b x → *3|:1700000100000|:-1|:-2|
+    httl h fields 1 a → *1|:100|
+    hexpireat h 1700000200 xx fields 2 a b → *2|:1|:0|
+    hexpireat h 1700000300 nx fields 2 a b → *2|:0|:1|
+    hexpireat h 1700000250 gt fields 3 a b c → *3|:1|:0|:0|
+    hexpireat h 1700000260 lt fields 3 a b c → *3|:0|:1|:1|
+    hexpiretime h fields 3 a b c → *3|:1700000250|:1700000260|:1700000260|
+    hpexpireat h 1700000400000 fields 1 b → *1|:1|
+    hset h c 5 → :0|
+    hexpiretime h fields 2 b c → *2|:1700000400|:-1|
+    hexpireat h 1600000000 fields 1 d → *1|:2|
+    hexists h d → :0|
+    hexpireat none 1700000100 fields 1 a → *1|:-2|
+    hexpiretime none fields 2 a b → *2|:-2|:-2|
+    set s text → +OK|
+    hexpireat s 1700000100 fields 1 a → -WRONGTYPE Operation against a key holding the wrong kind of value|
+    hexpiretime s fields 1 a → -WRONGTYPE Operation against a key holding the wrong kind of value|
+  `);
+  node.now += 251_000;
+  assert.equal(client.ask('hexpiretime h fields 2 a b'), '*2|:-2|:1700000400|');
 });
 
 it('a hash is renamed and copied with its fields and times', () => {
