@@ -58,7 +58,8 @@ function stampedByKey(run: RunRecord): Map<number, Stamped[]> {
   const byKey = new Map<number, Stamped[]>();
   for (const op of run.history) {
     const stamp = run.witness.stamps.get(op.id);
-    if (stamp === undefined) continue;
+    // A leader that does not know that it was replaced may stamp low: its record comes to nothing, and it says so or that it cannot tell.
+    if (stamp === undefined || (op.outcome !== 'ok' && !run.witness.merged.has(op.id))) continue;
     const list = byKey.get(op.key);
     if (list === undefined) byKey.set(op.key, [{ op, stamp }]);
     else list.push({ op, stamp });
