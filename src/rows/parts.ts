@@ -55,8 +55,9 @@ export class Parts {
   readonly doubles: Map<ByteString, Set<Part>> = new Map();
   /** Where what is new goes. */
   #open: Part | undefined = undefined;
-  /** Parts with much room. */
+  /** Parts with much room, each of them once. */
   readonly #sparse: Part[] = [];
+  readonly #isSparse: Set<Part> = new Set();
   /** Bytes of all rows. */
   bytes = 0;
   readonly #partBytes: number;
@@ -84,7 +85,18 @@ export class Parts {
     if (digest === undefined) return;
     digest[0] = (digest[0] ^ high ^ part.digest[0]) >>> 0;
     digest[1] = (digest[1] ^ low ^ part.digest[1]) >>> 0;
-    if (part !== this.#open && part.bytes < this.#partBytes / 4) this.#sparse.push(part);
+    if (part === this.#open || part.bytes >= this.#partBytes / 4 || this.#isSparse.has(part)) return;
+    this.#sparse.push(part);
+    this.#isSparse.add(part);
+  }
+
+  /** A part that still has much room. Those that are being written are passed over: `wrote` is told of them again. */
+  #takeSparse(placed: ReadonlyMap<Part, unknown>): Part | undefined {
+    for (let part = this.#sparse.pop(); part !== undefined; part = this.#sparse.pop()) {
+      this.#isSparse.delete(part);
+      if (part.bytes < this.#partBytes / 2 && !placed.has(part)) return part;
+    }
+    return undefined;
   }
 
   /**
@@ -113,8 +125,8 @@ export class Parts {
     const hasNew = written.some(({ name }) => origins.get(name) === undefined);
     let made = 0;
     const next = (): Part => {
-      const sparse = this.#sparse.pop();
-      if (sparse !== undefined && sparse.bytes < partBytes / 2 && !placed.has(sparse)) return sparse;
+      const sparse = this.#takeSparse(placed);
+      if (sparse !== undefined) return sparse;
       const [series = nameOf(event)] = this.series.keys();
       if (!this.series.has(series)) this.series.set(series, [0, 0]);
       const element = `${series}${nameOf(event)}${String.fromCharCode(made >> 8, made & 0xff)}${elementEnd}`;

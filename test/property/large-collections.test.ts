@@ -236,3 +236,35 @@ describe('collections in many rows', () => {
     assert.equal(after.isBehind, false);
   });
 });
+
+describe('a queue in parts', () => {
+  test('that is filled and emptied again and again takes no more rows than the first time', () => {
+    const rows: Rows = new Map();
+    const collection = new Collection(versionsOfRow(undefined), 0, STAMP_NONE);
+    collection.mayPart = true;
+    collection.kindNew = KIND_HASH;
+    let time = 0;
+    const write = (): void => {
+      time++;
+      const head = versionsOfRow(rows.get(rowKey));
+      const event: WriteEvent = { time, logical: 0, actor: 1, counter: time };
+      for (const [key, row] of collection.rowsOfChange(rowKey, head, head, event)) rows.set(key, row);
+      collection.readParts((element) => rows.get(rowKey + element));
+    };
+    const nameOf = (place: number): string => String(place).padStart(8, '0');
+    let [first, end] = [0, 0];
+    const counts: number[] = [];
+    for (let round = 0; round < 8; round++) {
+      while (end - first < 600) {
+        collection.set(nameOf(end++), new Uint8Array(60));
+        write();
+      }
+      while (end - first > 100) {
+        collection.delete(nameOf(first++));
+        write();
+      }
+      counts.push(rows.size);
+    }
+    assert.ok(counts.at(-1)! <= counts[0]! + 2, `rows: ${counts.join(' ')}`);
+  });
+});
