@@ -35,6 +35,14 @@ const STRICT: PlanBias = {
 };
 /** Counters, and keys that are set if nothing is there: two who both believe to be in charge spoil them. */
 const UPDATES: PlanBias = { ...STRICT, opKinds: { read: 1, write: 0.5, setnx: 1, incr: 3 }, calm: false };
+/** The same between flushes, by clocks that differ. */
+const FLUSHES: PlanBias = {
+  ...UPDATES,
+  opKinds: { read: 1, write: 0.5, setnx: 1, incr: 3, flush: 0.2 },
+  skewMs: 200,
+  faultKinds: ['cut', 'cut-one-way', 'slow'],
+  faults: [2, 6],
+};
 const LOOSE: PlanBias = { ...STRICT, strict: false, keys: 4 };
 /** One replica a key, of four nodes: while it is away, a hint is the only copy. */
 const ONE_COPY: PlanBias = {
@@ -214,6 +222,11 @@ export const HUNTS: readonly Hunt[] = [
     bias: { ...LOOSE, faultKinds: [...CUTS, 'crash'], faults: [5, 10] },
     seedsMax: 60,
   },
+  { bug: 'record-before-flush', bias: FLUSHES, seedsMax: 60 },
+  { bug: 'confirm-before-flush', bias: FLUSHES, seedsMax: 60 },
+  { bug: 'vote-during-flush', bias: FLUSHES, seedsMax: 60 },
+  { bug: 'overtaken-flush-counted', bias: FLUSHES, seedsMax: 60 },
+  { bug: 'found-outlives-flush', bias: FLUSHES, seedsMax: 60 },
   {
     bug: 'floor-forgotten',
     bias: {

@@ -173,6 +173,7 @@ export function drawPlan(seed: number, given?: PlanBias): Plan {
   const siblings = bias.siblings ?? (given === undefined && dial.chance(0.35));
   // In half of the runs whose keys are judged one by one, some are counters, and some are set if nothing is there.
   const counts = given === undefined && strict && !siblings && new Prng(seed ^ 0x1c05).chance(0.5);
+  const flush = new Prng(seed ^ 0xf105).pick([0, 0, 0.04, 0.15]);
   const collectionDial = new Prng(seed ^ 0xc011);
   const isCollecting = collectionDial.chance(0.5);
   const collections =
@@ -205,7 +206,7 @@ export function drawPlan(seed: number, given?: PlanBias): Plan {
     ops: withClients(
       drawOps(prng.fork(), {
         ...{ nodes, keys, strict, calm, durationMs },
-        bias: counts ? { ...bias, opKinds: { read: 2, write: 1, setnx: 0.5, incr: 2 } } : bias,
+        bias: counts ? { ...bias, opKinds: { read: 2, write: 1, setnx: 0.5, incr: 2, flush } } : bias,
       }),
       siblings,
       strict,
@@ -375,7 +376,6 @@ export function isJudgedAsRegisters({ strict, r, w, n, siblings }: Plan): boolea
 function drawMix(prng: Prng, strict: boolean): Partial<Record<OpKind, number>> {
   const mix: Partial<Record<OpKind, number>> = { read: prng.pick([1, 2, 4]), write: prng.pick([1, 2, 4]) };
   if (strict) {
-    // A flush is no write of one register: such a run is judged by the other oracles.
     if (prng.chance(0.1)) mix.flush = 0.04;
     return mix;
   }

@@ -109,15 +109,48 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
     ],
   },
   {
-    name: 'record-below-flush',
-    bug: 'owners take what a leader with a slow clock stamped below a flush that it did not hear of',
+    name: 'record-before-flush',
+    bug: 'owners vote for what a leader made of values from before a flush that it did not hear of',
     patches: [
       {
         file: 'src/node/strict/strict-slots.ts',
-        sound: 'if (replica.isFlushed(rowKey, row) && !known.has(rowKey)) flushed = rowKey;',
-        broken: '',
+        sound: 'if (replica.flushes.isAbove(slot, record.flushes)) {',
+        broken: 'if (false) {',
       },
     ],
+  },
+  {
+    name: 'confirm-before-flush',
+    bug: 'owners confirm the lead of a node that shows values from before a flush that it did not hear of',
+    patches: [
+      {
+        file: 'src/node/strict/strict-slots.ts',
+        sound: 'else if (this.#context.replica.flushes.isAbove(slot, flushes))',
+        broken: 'else if (false)',
+      },
+    ],
+  },
+  {
+    name: 'vote-during-flush',
+    bug: 'owners vote for records after they told a flush their clock, and say nothing of it',
+    patches: [
+      {
+        file: 'src/node/strict/flushes.ts',
+        sound: `if (!openFlushes.isAny) {
+    openFlushes.votedFor(record);`,
+        broken: 'if (true) {',
+      },
+    ],
+  },
+  {
+    name: 'overtaken-flush-counted',
+    bug: 'a flush is answered although owners gave up waiting for it, and voted for what it does not kill',
+    patches: [{ file: 'src/node/shared/open-flushes.ts', sound: ') >= 0;', broken: ') >= Infinity;' }],
+  },
+  {
+    name: 'found-outlives-flush',
+    bug: 'a leader decides rows that it found, which were made of values from before a flush',
+    patches: [{ file: 'src/node/strict/lead.ts', sound: 'if (this.decided === 0)', broken: 'if (false)' }],
   },
   {
     name: 'record-left-to-protocol-5',

@@ -59,13 +59,29 @@ function isFlushWaiting({ churn }: Plan, op: OpRecord): boolean {
   return churn?.changes.some(({ kind }) => kind === 'join') === true;
 }
 
+/** A strict write that meets both a flush and another epoch may be left in doubt, and so may the flush: docs/design/strict.md. */
+function isInDoubtByFlush({ plan, history }: RunRecord, op: OpRecord): boolean {
+  if (
+    !plan.strict ||
+    plan.churn === undefined ||
+    op.outcome !== 'unknown' ||
+    op.code !== 'quorum-unreachable'
+  )
+    return false;
+  return history.some(
+    ({ kind, invokeOrder, returnOrder }) =>
+      kind === 'flush' && invokeOrder < op.returnOrder && returnOrder > op.invokeOrder,
+  );
+}
+
 function judgeCalm(run: RunRecord): Finding[] {
   const findings: Finding[] = [];
   const increments = new Map<number, OpRecord[]>();
   for (const op of run.history) {
     // Too many siblings are refused however calm it is, and a node that comes or goes says so.
     const isPassing = run.plan.churn !== undefined && op.code === 'unavailable' && op.outcome !== 'unknown';
-    if (op.outcome !== 'ok' && op.code !== 'siblings-full' && !isPassing && !isFlushWaiting(run.plan, op)) {
+    const isExcused = op.code === 'siblings-full' || isPassing || isFlushWaiting(run.plan, op);
+    if (op.outcome !== 'ok' && !isExcused && !isInDoubtByFlush(run, op)) {
       findings.push({
         oracle: 'calm',
         text: `nothing went wrong, and ${opText(op)} answered ${op.outcome} ${op.code}`,

@@ -17,13 +17,16 @@
  * means. Both judge every key, and must agree: where they do not, one of the judges is wrong, and that
  * is a finding like any other. Keys with deletes only the search can judge, since deletes are writes of
  * one value, nothing. A key that the search cannot decide has not passed.
+ *
+ * A flush that was answered is a delete of each key. One whose outcome is unknown may take effect in part: of such a run only what
+ * was over before it is judged.
  */
 
 import { familyOf } from '../collection-plan.ts';
 import type { OpRecord } from '../history.ts';
-import { judgeKey } from '../linearizability/checker.ts';
+import { judgeKey, type KeyVerdict } from '../linearizability/checker.ts';
 import { COLLECTION, type CollectionAction } from '../linearizability/collections.ts';
-import { REGISTER, type RegisterAction } from '../linearizability/model.ts';
+import { REGISTER, type RegisterAction, UPDATES, type UpdateAction } from '../linearizability/model.ts';
 import type { Operation } from '../linearizability/search.ts';
 import { isJudgedAsRegisters } from '../plan.ts';
 import { HALF_SEEN, keyOf } from '../workload.ts';
@@ -137,14 +140,54 @@ export function judgeLinearizable(run: RunRecord): Finding[] {
   const { plan } = run;
   if (!isJudgedAsRegisters(plan)) return [];
   const ofKey = new Map<string, OpRecord[]>();
-  for (const op of run.history) {
-    if (op.kind === 'flush') return [];
+  const flushes: OpRecord[] = [];
+  for (const op of beforeUnknownFlush(run.history)) {
+    if (op.kind === 'flush') {
+      if (op.outcome !== 'fail' && op.outcome !== 'none') flushes.push(op);
+      continue;
+    }
     const name = keyOf(op.kind, op.key);
     const ops = ofKey.get(name);
     if (ops === undefined) ofKey.set(name, [op]);
     else ops.push(op);
   }
-  return [...ofKey].flatMap(([name, ops]) => judgeKeyOfRun(run, name, ops));
+  return [...ofKey].flatMap(([name, ops]) => judgeKeyOfRun(run, name, ops, flushes));
+}
+
+/** The history as it stood when the first flush was asked for whose outcome is not known. */
+function beforeUnknownFlush(history: readonly OpRecord[]): readonly OpRecord[] {
+  const end = history.find(({ kind, outcome }) => kind === 'flush' && isOpen(outcome))?.invokeOrder;
+  if (end === undefined) return history;
+  return history
+    .filter(({ invokeOrder }) => invokeOrder < end)
+    .map((op) => (op.returnOrder < end ? op : { ...op, outcome: 'unknown', told: undefined }));
+}
+
+const isOpen = (outcome: OpRecord['outcome']): boolean => outcome === 'unknown' || outcome === 'pending';
+
+function timed<A>({ invokeOrder, returnOrder, outcome }: OpRecord, action: A): Operation<A> {
+  return { invoke: invokeOrder, return: outcome === 'ok' ? returnOrder : Number.POSITIVE_INFINITY, action };
+}
+
+/** Strings between flushes, where some look before they write: only the search can judge them. */
+function judgeUpdates(name: string, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Finding[] {
+  const half = ops.find(({ outcome, reply }) => outcome === 'ok' && reply === HALF_SEEN);
+  if (half !== undefined) return [{ oracle: 'P6', text: `${opText(half)} found half of a transaction` }];
+  if (ops.filter(({ kind, outcome }) => kind !== 'read' && isOpen(outcome)).length > unknownMax) return [];
+  const actions = [...ops, ...flushes].flatMap((op): Operation<UpdateAction>[] => {
+    const { kind, outcome, reply, id } = op;
+    if (outcome === 'fail' || outcome === 'none') return [];
+    const isTold = outcome === 'ok';
+    if (kind === 'incr') return [timed(op, { kind: 'increment', by: 1, result: isTold ? reply : undefined })];
+    if (kind !== 'setnx') return [asOperation(op) ?? []].flat();
+    return [timed(op, { kind: 'set-if-missing', value: id, result: isTold ? reply === 1 : undefined })];
+  });
+  return findingsOf(name, judgeKey(name, UPDATES, actions, undefined, placeText));
+}
+
+function findingsOf(name: string, { verdict, text }: KeyVerdict<string>): Finding[] {
+  if (verdict === 'violated') return [{ oracle: 'P6', text: `the ${name} is not linearizable: ${text}` }];
+  return verdict === 'unknown' ? [{ oracle: 'P6', text: `the ${name} is ${text}` }] : [];
 }
 
 /**
@@ -239,7 +282,7 @@ function judgeTries(name: string, ops: readonly OpRecord[]): Finding[] {
 const unknownMax = 8;
 
 /** Collections of which it is known what was drawn from them, and whose requests of unknown outcome are few. */
-function judgeCollection(name: string, ops: readonly OpRecord[]): Finding[] {
+function judgeCollection(name: string, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Finding[] {
   const open = ops.filter(({ outcome }) => outcome === 'unknown');
   const family = familyOf(ops[0]!.key);
   const isDrawnUnseen = family === 'set' && open.some(({ collection }) => collection!.deed === 'take');
@@ -254,27 +297,34 @@ function judgeCollection(name: string, ops: readonly OpRecord[]): Finding[] {
     const end = outcome === 'ok' ? op.returnOrder : Number.POSITIVE_INFINITY;
     return [{ invoke, return: end, action: { family, deed, name: own, id, target, told } }];
   });
-  const { verdict, text } = judgeKey(name, COLLECTION, actions, undefined, placeText);
-  if (verdict === 'violated') return [{ oracle: 'P6', text: `the ${name} is not linearizable: ${text}` }];
-  return verdict === 'unknown' ? [{ oracle: 'P6', text: `the ${name} is ${text}` }] : [];
+  const clear = { family, deed: 'clear', name: '', target: 0, told: undefined } as const;
+  for (const flush of flushes) actions.push(timed(flush, { ...clear, id: flush.id }));
+  return findingsOf(name, judgeKey(name, COLLECTION, actions, undefined, placeText));
 }
 
-function judgeKeyOfRun(run: RunRecord, name: string, ops: readonly OpRecord[]): Finding[] {
+function judgeKeyOfRun(
+  run: RunRecord,
+  name: string,
+  ops: readonly OpRecord[],
+  flushes: readonly OpRecord[],
+): Finding[] {
   // Time takes values away: such keys promise less.
   if (ops.some(({ kind }) => kind === 'expire')) return [];
-  if (ops[0]!.kind === 'collection') return judgeCollection(name, ops);
+  if (ops[0]!.kind === 'collection') return judgeCollection(name, ops, flushes);
+  const looks = ops.some(({ kind }) => kind === 'incr' || kind === 'setnx');
+  if (looks && flushes.length > 0) return judgeUpdates(name, ops, flushes);
   if (ops[0]!.kind === 'incr') {
     const fault = counterFault(ops);
     return fault === undefined ? [] : [{ oracle: 'P6', text: `${name} is not linearizable: ${fault}` }];
   }
   if (ops.some(({ kind }) => kind === 'setnx')) return judgeTries(name, ops);
   const { key } = ops[0]!;
-  const actions = ops.flatMap((op) => asOperation(op) ?? []);
+  const actions = [...ops, ...flushes].flatMap((op) => asOperation(op) ?? []);
   const { verdict, text } = judgeKey(key, REGISTER, actions, undefined, placeText);
   const finding = (words: string): Finding => ({ oracle: 'P6', text: words });
   if (verdict === 'unknown') return [finding(`key${key} is ${text}`)];
   // Deletes all write the same, nothing: the zones cannot tell them apart.
-  if (ops.some(({ kind }) => kind === 'delete')) {
+  if (flushes.length > 0 || ops.some(({ kind }) => kind === 'delete')) {
     return verdict === 'violated' ? [finding(`key${key} is not linearizable: ${text}`)] : [];
   }
   const fault = registerFault(ops.flatMap((op) => asRegisterOp(op) ?? []));
@@ -289,11 +339,8 @@ function judgeKeyOfRun(run: RunRecord, name: string, ops: readonly OpRecord[]): 
 
 /** The same for the search, which knows deletes. */
 function asOperation(op: OpRecord): Operation<RegisterAction> | undefined {
-  if (op.kind === 'delete') {
-    if (op.outcome === 'fail' || op.outcome === 'none') return undefined;
-    const end = op.outcome === 'ok' ? op.returnOrder : Number.POSITIVE_INFINITY;
-    return { invoke: op.invokeOrder, return: end, action: { kind: 'delete' } };
-  }
+  if (op.kind === 'delete' || op.kind === 'flush')
+    return op.outcome === 'fail' || op.outcome === 'none' ? undefined : timed(op, { kind: 'delete' });
   const registerOp = asRegisterOp(op);
   if (registerOp === undefined) return undefined;
   const { write, value, invoke, return: end } = registerOp;

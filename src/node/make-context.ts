@@ -17,6 +17,7 @@ import type { Flights } from './shared/flights.ts';
 import type { Hints } from './shared/hints.ts';
 import type { Identity } from './shared/identity.ts';
 import { OpenCollections } from './shared/open-collections.ts';
+import { OpenFlushes } from './shared/open-flushes.ts';
 import { PeerRecords } from './shared/peer-records.ts';
 import { ScriptBook } from './shared/script-book.ts';
 import { SiblingComposer } from './shared/sibling-composer.ts';
@@ -108,6 +109,8 @@ export function makeContext(parts: ContextParts): OwnContext {
     log,
     replica,
     records: new RedoRecords(replica, () => clock.monotonic()),
+    // Half: a write that waited for one is still answered in time.
+    openFlushes: new OpenFlushes(limits.requestTimeoutMs / 2),
     identity,
     readiness: new PartitionReadiness(topology.partitionCount),
     hints,

@@ -395,6 +395,8 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       granted(error);
     });
     this.#diskLoss.start(granted);
+    const { records, openFlushes, identity } = this.#context;
+    if (records.wereTaken) openFlushes.votedUpTo(identity.highest());
     this.#topologyHandler.start(granted);
   }
 

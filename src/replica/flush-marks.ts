@@ -6,10 +6,11 @@
  * one database, take for the flush stamp, and what is stored and sent as such; the others follow where they are above it.
  */
 
-import type { ByteString } from '../base/bytes.ts';
+import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
+import { CodedError } from '../base/errors.ts';
 import { sealed, unsealed, unsealedBody } from '../base/sealed-note.ts';
 import type { Storage, StorageWrite } from '../ports/storage.ts';
-import { DATABASE_COUNT, databaseOf } from '../ring/databases.ts';
+import { DATABASE_COUNT, databaseOf, databaseSlot } from '../ring/databases.ts';
 import { META_PREFIX, type RowKey } from '../rows/key.ts';
 import { compareStamps, STAMP_NONE, type Stamp } from '../rows/row.ts';
 import { storedNote } from './stored-bytes.ts';
@@ -24,6 +25,36 @@ export interface FlushMark {
   readonly stamp: Stamp;
 }
 
+export const NO_FLUSHES: readonly FlushMark[] = [];
+
+export function writeFlushMarks(writer: ByteWriter, marks: readonly FlushMark[]): void {
+  writer.u8(marks.length);
+  for (const { database, stamp } of marks) {
+    writer.u8(database);
+    writer.raw(stamp);
+  }
+}
+
+/** @throws CodedError `protocol` for a database that there is not */
+export function readFlushMarks(reader: ByteReader): readonly FlushMark[] {
+  const count = reader.u8();
+  if (count === 0) return NO_FLUSHES;
+  const marks: FlushMark[] = [];
+  while (marks.length < count) {
+    const database = reader.u8();
+    if (database >= DATABASE_COUNT)
+      throw new CodedError('protocol', 'none', `a flush of database ${database}`);
+    marks.push({ database, stamp: new Uint8Array(reader.raw(stampBytes)) });
+  }
+  return marks;
+}
+
+/** Whether a mark is above that of its database among others. */
+export function isLaterFlush({ database, stamp }: FlushMark, others: readonly FlushMark[]): boolean {
+  for (const other of others) if (other.database === database) return compareStamps(stamp, other.stamp) > 0;
+  return true;
+}
+
 export class FlushMarks {
   readonly #stamps: Stamp[] = new Array(DATABASE_COUNT).fill(STAMP_NONE);
   /** What all databases were emptied up to. */
@@ -32,6 +63,20 @@ export class FlushMarks {
   above: readonly FlushMark[] = [];
   /** How often a mark was raised: 0 as long as nothing was ever flushed. */
   changes = 0;
+  /** See `ofSlot`: of the slots of databases other than 0, and of all others. */
+  readonly #ofSlots: Map<number, readonly FlushMark[]> = new Map();
+  #ofOthers: readonly FlushMark[] = NO_FLUSHES;
+
+  /** The marks of the databases that have keys in a slot, as far as they were ever flushed. */
+  ofSlot(slot: number): readonly FlushMark[] {
+    return this.changes === 0 ? NO_FLUSHES : (this.#ofSlots.get(slot) ?? this.#ofOthers);
+  }
+
+  /** Whether a later flush of keys of a slot is known here than those. */
+  isAbove(slot: number, marks: readonly FlushMark[]): boolean {
+    const own = this.ofSlot(slot);
+    return own !== marks && own.some((mark) => isLaterFlush(mark, marks));
+  }
 
   /** The mark that a row goes by. */
   of(rowKey: RowKey): Stamp {
@@ -54,8 +99,20 @@ export class FlushMarks {
     this.above = this.#stamps.flatMap((other, i) =>
       compareStamps(other, this.least) > 0 ? [{ database: i, stamp: other }] : [],
     );
+    this.#sortBySlot();
     this.changes++;
     return true;
+  }
+
+  #sortBySlot(): void {
+    this.#ofSlots.clear();
+    for (const [database, stamp] of this.#stamps.entries()) {
+      if (stamp === STAMP_NONE) continue;
+      const mark = { database, stamp };
+      const slot = database === 0 ? undefined : databaseSlot(database);
+      if (slot === undefined) this.#ofOthers = [mark];
+      else this.#ofSlots.set(slot, [...(this.#ofSlots.get(slot) ?? this.#ofOthers), mark]);
+    }
   }
 
   /** Reads them back. @returns the keys of notes that are damaged: what they said counts as never made */

@@ -20,6 +20,7 @@ import { META_PREFIX, type RowKey, rowKeySlot } from '../rows/key.ts';
 import { type Row, rowTime } from '../rows/row.ts';
 import { AllStored } from './all-stored.ts';
 import { CalmRecords, type RecordId } from './calm-records.ts';
+import { type FlushMark, NO_FLUSHES, readFlushMarks, writeFlushMarks } from './flush-marks.ts';
 import { NotedMap } from './noted-map.ts';
 import type { Replica } from './replica.ts';
 import type { StoredWaiter } from './write-batch.ts';
@@ -32,6 +33,8 @@ export interface RedoRecord extends RecordId {
    * writes long after it was won: nobody asks any more what came before.
    */
   readonly ancestors: readonly RecordId[];
+  /** The flushes of its slot that its leader knew of: its rows are made of what these left. None once it has no rows to keep. */
+  readonly flushes: readonly FlushMark[];
   /** None once they are known to lie among the rows of a majority. */
   readonly rows: ReadonlyMap<RowKey, Row>;
 }
@@ -99,6 +102,7 @@ export function writeRecord(writer: ByteWriter, record: RedoRecord): void {
   writeRecordId(writer, record);
   writer.u8(record.ancestors.length);
   for (const ancestor of record.ancestors) writeRecordId(writer, ancestor);
+  writeFlushMarks(writer, record.flushes);
   writer.u32(record.rows.size);
   for (const [rowKey, row] of record.rows) {
     writer.text(rowKey);
@@ -110,12 +114,13 @@ export function readRecord(reader: ByteReader): RedoRecord {
   const { ballot, number } = readRecordId(reader);
   const ancestors: RecordId[] = [];
   for (let left = reader.u8(); left > 0; left--) ancestors.push(readRecordId(reader));
+  const flushes = readFlushMarks(reader);
   const rows: Map<RowKey, Row> = new Map();
   for (let left = reader.u32(); left > 0; left--) {
     const rowKey = reader.text();
     rows.set(rowKey, slab.copy(reader.blob()));
   }
-  return { ballot, number, ancestors: ancestors.length === 0 ? noRecords : ancestors, rows };
+  return { ballot, number, ancestors: ancestors.length === 0 ? noRecords : ancestors, flushes, rows };
 }
 
 function noteName(prefix: ByteString, key: number): ByteString {
@@ -141,6 +146,8 @@ export class RedoRecords {
   readonly #promises: NotedMap<Ballot>;
   /** So many slots are promised together. */
   readonly groupSlots: number;
+  /** Whether an earlier run left any record. */
+  wereTaken = false;
 
   /** @param now monotonic milliseconds */
   constructor(replica: Replica, now: () => number) {
@@ -169,6 +176,7 @@ export class RedoRecords {
   load(storage: Storage, done: NotesLoaded): void {
     const loadPromise = (group: number, ballot: Ballot): void => this.#promises.load(group, ballot);
     const loadRecord = (slot: number, record: RedoRecord): void => {
+      this.wereTaken = true;
       // One that was taken since is newer.
       if (this.#latest(slot) !== undefined) return;
       this.#states.load(slot, stateOf(record, undefined, 0));
@@ -204,7 +212,8 @@ export class RedoRecords {
     const state = this.#states.get(slot);
     const calm = this.#calm.get(slot);
     if (state !== undefined || calm === undefined) return state?.record;
-    return { ballot: calm.ballot, number: calm.number, ancestors: calm.ancestors, rows: noRows };
+    const { ballot, number, ancestors } = calm;
+    return { ballot, number, ancestors, flushes: NO_FLUSHES, rows: noRows };
   }
 
   /** Which one `record` is, to be looked at at once. */
@@ -433,7 +442,7 @@ export function rowsOfNote(note: Uint8Array): ReadonlyMap<RowKey, Row> {
 
 function encodeRecord(record: RedoRecord): Uint8Array {
   // What the rows take is known: a writer that grows copies them over and over.
-  let bytes = 128;
+  let bytes = 160;
   for (const [rowKey, row] of record.rows) bytes += rowKey.length + row.length + 6;
   const writer = briefWriter(bytes);
   writeRecord(writer, record);

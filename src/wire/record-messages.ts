@@ -1,12 +1,11 @@
 /**
  * Messages of strict slots (`src/node/strict/`): ballots, and the redo records that are decided by them.
  *
- * PREPARE is answered by PROMISE, CONFIRM by CONFIRMED, RECORD and DECIDED by STORED or REFUSED; each of the four may be
- * answered by OUTBID, with the ballot that the slot is promised to, and RECORD by READ_FLUSHED_UP_TO, with the stamp of a flush that the
- * leader did not know of, or by READ_STAMP, with the stamp of a guard that is not met.
- * Where an owner knows what became of the record that a PREPARE asks about, it says so in an OUTBID, and promises
- * nothing. FETCH is answered by a FETCHED for each slot and one
- * FETCHED_ALL.
+ * PREPARE is answered by PROMISE, CONFIRM by READ_EQUAL, RECORD and DECIDED by STORED or REFUSED; each of the four may be answered by
+ * OUTBID, with the ballot that the slot is promised to. RECORD and CONFIRM are answered by READ_FLUSHED_UP_TO where a later flush of the
+ * slot is known, of which the same frame tells; RECORD by READ_STAMP, with the stamp of a guard that is not met.
+ * Where an owner knows what became of the record that a PREPARE asks about, it says so in an OUTBID, and promises nothing. FETCH is
+ * answered by a FETCHED for each slot and one FETCHED_ALL.
  */
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
@@ -23,13 +22,13 @@ export const PROMISE = 101;
 /** u16 slot, ballot, u8 what became of the record that a PREPARE asked about: 0 if that is not known, 1 decided, 2 void. */
 export const OUTBID = 102;
 /**
- * u16 slot, u8 count and guards (key, stamp), u32 count and keys of the rows that the leader knows to be dead by a flush, u32 number of the
- * record of this ballot that was decided last or 0, record.
+ * u16 slot, u8 count and guards (key, stamp), u32 number of the record of this ballot that was decided last or 0, record.
  */
 export const RECORD = 103;
-/** u16 slot, ballot. */
+/** u16 slot, ballot, u8 count and the flushes of the slot that the leader knows (u8 database, stamp). */
 export const CONFIRM = 104;
-export const CONFIRMED = 105;
+/** Before the STORED for the stamp of a flush: a record was voted for here that it does not kill. */
+export const OVERTAKEN = 105;
 /** u16 slot, u8 1 if it lies among the rows of a majority, record id. */
 export const DECIDED = 106;
 /** u16 partition. */

@@ -80,7 +80,7 @@ describe('scenarios', () => {
     ['most-are-lost', 'epoch-majority-of-next'],
     ['last-epoch-noted-late', 'leaver-goes-at-once'],
     ['amnesia', 'vote-while-forgetful'],
-    ['flush-unheard-by-leader', 'record-below-flush'],
+    ['flush-unheard-by-leader', 'record-before-flush'],
   ] as const) {
     it(`${name} goes otherwise with the planted bug ${bug}`, async () => {
       const broken = await loadWithBug<typeof import('../../sim/scenario.ts')>(bug, 'sim/scenario.ts');

@@ -11,7 +11,8 @@
  * most others contradict, or that was ahead and went back, flushes nothing.
  *
  * It goes in two rounds. The members are asked for their clocks first, and the flush is stamped above
- * all of them: a node with a slow clock that never met a row would else stamp its flush below it.
+ * all of them: a node with a slow clock that never met a row would else stamp its flush below it. Between the two they give no
+ * votes for strict writes (`open-flushes.ts`), and only those count that voted for none above the stamp.
  */
 
 import type { CodedError, ErrorCode } from '../../base/errors.ts';
@@ -38,6 +39,7 @@ export class FlushFlight extends Flight implements StoredWaiter {
   #storedBy: NodeId[] = [];
   /** Undefined while the own disk has not answered. */
   #storedHere: boolean | undefined = undefined;
+  #isOvertakenHere = false;
   /** So many hold the stamp that each linearizable read meets one of them. */
   #isEnough = false;
   readonly #wMost: number;
@@ -48,7 +50,7 @@ export class FlushFlight extends Flight implements StoredWaiter {
   #learning = true;
   /** Our own clock, and those that answered. */
   #clocks = 1;
-  /** All but the least W-1: then each acknowledged write is on a node that was asked. */
+  /** All but the least W-1: then each acknowledged write is on a node that was asked. And those that must hold the stamp. */
   #clocksNeeded = 1;
 
   /**
@@ -101,6 +103,7 @@ export class FlushFlight extends Flight implements StoredWaiter {
       return;
     }
     context.flights.add(this);
+    context.openFlushes.open(context.self, this.id, context.now());
     this.#learn();
   }
 
@@ -110,7 +113,8 @@ export class FlushFlight extends Flight implements StoredWaiter {
     const live = [...context.links.all()].filter((link) => link.live);
     const least = quorumOf(this.#wLeast, context.n) - 1;
     // Whoever is down cannot be asked; what only those hold above our clock outlives the flush.
-    this.#clocksNeeded = Math.min(Math.max(1, context.topology.members.length - least), 1 + live.length);
+    const wanted = Math.max(this.#needed, context.topology.members.length - least);
+    this.#clocksNeeded = Math.min(wanted, 1 + live.length);
     for (const link of live) {
       const writer = context.links.writer(link);
       if (writer === undefined) continue;
@@ -127,7 +131,7 @@ export class FlushFlight extends Flight implements StoredWaiter {
     if (this.#learning) {
       this.#waiting = [];
       this.#clocks = 1;
-      context.flights.renumber(this);
+      this.#needed = this.#neededNow();
       this.#learn();
       return;
     }
@@ -166,8 +170,10 @@ export class FlushFlight extends Flight implements StoredWaiter {
 
   /** Ends the flight before anything was sent. */
   #refuse(error: CodedError): void {
+    const { flights, openFlushes, self } = this.#context;
     this.#answer(error);
-    this.#context.flights.remove(this);
+    flights.remove(this);
+    openFlushes.close(self, this.id);
   }
 
   #send(): void {
@@ -188,11 +194,13 @@ export class FlushFlight extends Flight implements StoredWaiter {
       this.#waiting.push(link.member.id);
       writeFlushedUpTo(writer, this.id, stamp, this.#database);
     }
+    this.#isOvertakenHere = context.openFlushes.isOvertaken(stamp);
     context.replica.flushUpTo(stamp, this, this.#database);
+    context.openFlushes.close(context.self, this.id);
   }
 
   stored(error: CodedError | undefined): void {
-    this.#storedHere = error === undefined;
+    this.#storedHere = error === undefined && !this.#isOvertakenHere;
     this.#advance();
   }
 
@@ -212,6 +220,10 @@ export class FlushFlight extends Flight implements StoredWaiter {
     this.#waiting.push(peer);
     if (writer === undefined) this.peerLost(peer);
     else writeFlushedUpTo(writer, this.id, this.#stamp, this.#database);
+  }
+
+  override overtakenAt(peer: NodeId): void {
+    if (!this.#learning) this.peerLost(peer);
   }
 
   override refusedBy(peer: NodeId, _code: ErrorCode): void {
@@ -239,7 +251,8 @@ export class FlushFlight extends Flight implements StoredWaiter {
     // Who leads a slot stamps its writes without asking anybody: whoever can hear of the flush has heard of it when it is over.
     if (this.#isEnough && this.#waiting.length === 0) this.#answer(undefined);
     else if (holders + awaited < this.#needed) {
-      const message = 'too many nodes were lost while the flush was under way; it may take effect or not';
+      const message =
+        'too many nodes were lost or late while the flush was under way; it may take effect, also in part; flush again';
       this.#answer(new Coded('quorum-unreachable', 'unknown', message));
     }
     if (awaited === 0) this.#context.flights.remove(this);

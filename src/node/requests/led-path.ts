@@ -2,7 +2,7 @@
 
 import { CodedError, type ErrorCode } from '../../base/errors.ts';
 import { reachableNodes } from '../../coordinator/plan.ts';
-import type { Fate, RecordId } from '../../replica/redo-records.ts';
+import type { Fate, RedoRecord } from '../../replica/redo-records.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { mergeRows } from '../../rows/merge.ts';
 import {
@@ -66,8 +66,14 @@ export class LedPath implements RoundPath {
     this.#shown = [];
     this.#strict.lead(this.#slot, this.#deadline, (error, lead) => {
       this.#lead = lead;
+      lead?.goBy(this.#context.replica.flushes.ofSlot(this.#slot));
       done(error ?? this.#clockError(lead!));
     });
+  }
+
+  /** Whether a flush came since the round began: the programs may have seen what it killed. */
+  get #isFlushed(): boolean {
+    return this.#context.replica.flushes.isAbove(this.#slot, this.#lead!.flushes);
   }
 
   /** Nobody takes a record with a row from the future. */
@@ -189,7 +195,7 @@ export class LedPath implements RoundPath {
 
   confirm(finishes: boolean, done: (failure: CodedError | 'again' | undefined) => void): void {
     this.#check((isNewest) => {
-      if (isNewest) this.#confirm(finishes, done);
+      if (isNewest && !this.#isFlushed) this.#confirm(finishes, done);
       else done('again');
     });
   }
@@ -230,6 +236,10 @@ export class LedPath implements RoundPath {
   }
 
   #write(states: readonly KeyState[], done: WrittenDone): void {
+    if (this.#isFlushed) {
+      done('again');
+      return;
+    }
     const context = this.#context;
     const rows: Map<RowKey, Row> = new Map();
     const all = (error: CodedError | undefined, progress?: WriteProgress): void => {
@@ -286,26 +296,33 @@ export class LedPath implements RoundPath {
 
   /** `again`: the record was not sent, or came to nothing. */
   #propose(lead: Lead, written: ReadonlyMap<RowKey, Row>, guards: readonly Guard[], done: ProposeDone): void {
+    lead.goBy(this.#context.replica.flushes.ofSlot(this.#slot));
     const record = lead.next(written, this.#context.now());
     this.#strict.write(lead, record, guards, this.#w, this.#deadline, (outcome, code, progress) => {
       if (outcome === 'decided') {
         done(undefined, progress);
         return;
       }
-      // Whoever leads next may find it all the same: what is written anew must not be alive in it.
-      const { replica } = this.#context;
-      const isDead =
-        outcome === 'flushed' && [...written].every(([rowKey, row]) => replica.isFlushed(rowKey, row));
-      if (isDead || outcome === 'unmet') {
+      if (outcome === 'flushed' || outcome === 'unmet') {
         lead.withdraw(record);
-        done('again');
+        if (outcome === 'flushed' && written.size > 0) this.#replace(lead, record, written, done);
+        else done('again');
         return;
       }
       this.#strict.drop(lead);
       if (outcome === 'unsent') done('again');
-      else if (outcome === 'flushed') done(this.#unknown(undefined));
       else if (outcome === 'refused') done(this.#refused(code));
       else if (written.size === 0) done('again');
+      else this.#findOut(record, written, done);
+    });
+  }
+
+  /** Whoever leads next might find a record that was withdrawn: it has come to nothing only when another is decided in its place. */
+  #replace(lead: Lead, record: RedoRecord, written: ReadonlyMap<RowKey, Row>, done: ProposeDone): void {
+    this.#propose(lead, noRows, NO_GUARDS, (failure) => {
+      if (failure === undefined) done('again');
+      else if (failure !== 'again') done(this.#unknown(failure));
+      else if (this.#strict.holds(lead)) this.#replace(lead, record, written, done);
       else this.#findOut(record, written, done);
     });
   }
@@ -334,10 +351,11 @@ export class LedPath implements RoundPath {
    * What became of a record that some owners may have taken: the next one that is decided tells, for it names those that it
    * builds upon. Another leader may write that one; if none does, this node writes an empty one.
    */
-  #findOut(record: RecordId, written: ReadonlyMap<RowKey, Row>, done: ProposeDone): void {
+  #findOut(record: RedoRecord, written: ReadonlyMap<RowKey, Row>, done: ProposeDone): void {
     const conclude = (fate: Fate | undefined): void => {
-      if (fate === 'decided') this.#spread(written, done);
-      // Undefined: too much was decided since.
+      const isFlushed = this.#context.replica.flushes.isAbove(this.#slot, record.flushes);
+      if (fate === 'decided' && !isFlushed) this.#spread(written, done);
+      // Undefined: too much was decided since. After a flush it may have been built upon without its rows.
       else done(fate === 'void' ? 'again' : this.#unknown(undefined));
     };
     const led: LeadDone = (error, lead, fate) => {

@@ -107,6 +107,8 @@ export class LocalScans {
   #sweepAt = 0;
   #flushNotedAt = 0;
   #sweepFast = false;
+  /** How many changes of the flush marks there were at the last look; undefined before the first. */
+  #flushesSwept: number | undefined = undefined;
   #sweeping = false;
 
   /**
@@ -428,8 +430,12 @@ export class LocalScans {
     });
   }
 
-  /** A flush happened: clean up at full speed, from the beginning. */
-  sweepFromStart(): void {
+  /** After a flush: cleans up at full speed, from the beginning. */
+  #heedFlushes(): void {
+    const { changes } = this.#replica.flushes;
+    this.#flushesSwept ??= changes;
+    if (changes === this.#flushesSwept) return;
+    this.#flushesSwept = changes;
     this.#sweepFrom = slotStart(0);
     this.#sweepFast = true;
   }
@@ -449,6 +455,7 @@ export class LocalScans {
    */
   sweep(now: number): void {
     this.#noteFlush(now);
+    this.#heedFlushes();
     this.#order.tick();
     if (this.#sweeping || (!this.#sweepFast && now < this.#sweepAt)) return;
     const from = this.#sweepFrom;

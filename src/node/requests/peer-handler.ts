@@ -25,6 +25,7 @@ import {
   FORWARD_WRITE,
   writeCountReply,
   writeError,
+  writeFamilyHead,
   writeForwardReplyHead,
   writeReadEqual,
   writeReadFlushedUpTo,
@@ -33,9 +34,11 @@ import {
   writeRefused,
   writeScanReply,
 } from '../../wire/messages.ts';
+import { OVERTAKEN } from '../../wire/record-messages.ts';
 import type { RequestOptions, UpdateReply, WriteProgress } from '../api/api.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
+import { knowsRecords } from '../peers/protocol-5.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, observeRow, observeStamp } from '../shared/context.ts';
 import { OwedStored } from '../shared/owed-stored.ts';
@@ -266,28 +269,31 @@ export class PeerHandler implements MessageHandler<Link> {
   }
 
   flushedUpTo(link: Link, id: number, stamp: Uint8Array, database: number | undefined): void {
+    const { links, identity, openFlushes, now } = this.#context;
+    const peer = link.member.id;
     if (compareStamps(stamp, STAMP_NONE) === 0) {
-      const writer = this.#context.links.writer(link);
-      if (writer !== undefined) writeReadStamp(writer, id, this.#context.identity.highest());
+      openFlushes.open(peer, id, now());
+      const writer = links.writer(link);
+      if (writer !== undefined) writeReadStamp(writer, id, identity.highest());
       return;
     }
     checkFlush(stamp);
     if (database !== undefined && database >= DATABASE_COUNT) {
       throw new CodedError('protocol', 'none', `a flush of database ${database}, which there is not`);
     }
-    if (isTooFarAhead(this.#context, stamp)) {
-      this.#refuse(link, id, 'clock-offset');
-      return;
+    if (isTooFarAhead(this.#context, stamp)) this.#refuse(link, id, 'clock-offset');
+    else {
+      const isOvertaken = id !== 0 && openFlushes.isOvertaken(stamp) && knowsRecords(this.#context, peer);
+      const writer = isOvertaken ? links.writer(link) : undefined;
+      if (writer !== undefined) writeFamilyHead(writer, OVERTAKEN, id);
+      this.#flushUpTo(stamp, database, id === 0 ? undefined : new OwedStored(this.#context, link, id));
     }
-    this.#flushUpTo(stamp, database, id === 0 ? undefined : new OwedStored(this.#context, link, id));
+    openFlushes.close(peer, id);
   }
 
   #flushUpTo(stamp: Stamp, database: number | undefined, waiter: StoredWaiter | undefined): void {
-    const context = this.#context;
-    observeStamp(context, stamp);
-    const raised = context.replica.flushes.isNews(stamp, database);
-    context.replica.flushUpTo(stamp, waiter, database);
-    if (raised) this.#scans.sweepFromStart();
+    observeStamp(this.#context, stamp);
+    this.#context.replica.flushUpTo(stamp, waiter, database);
   }
 
   #refuse(link: Link, id: number, code: ErrorCode): void {

@@ -219,6 +219,8 @@ class Round {
   #states: Map<RowKey, KeyState> = new Map();
   /** How many keys are `isPending`. */
   #pending = 0;
+  /** How many flushes were known when it began. */
+  #flushes = 0;
   /** Answers that come now are not the last ones: more is being asked, or programs run. */
   #isHeld = false;
   /** Others may hold what the programs wrote. */
@@ -247,6 +249,7 @@ class Round {
 
   start(): void {
     this.#path.begin((error) => {
+      this.#flushes = this.#context.replica.flushes.changes;
       if (error === undefined) this.#askAll();
       else {
         for (const program of this.#programs) this.#answerOne(program, error, null);
@@ -348,7 +351,10 @@ class Round {
   }
 
   #goOn(): void {
-    if (this.#pending === 0) this.#run();
+    if (this.#pending > 0) return;
+    // Some keys were read before it, and some may have been after.
+    if (this.#context.replica.flushes.changes !== this.#flushes) this.#again();
+    else this.#run();
   }
 
   /** For a program that runs: where the answer comes at once it goes on, and need not run again. */

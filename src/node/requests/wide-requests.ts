@@ -85,7 +85,6 @@ export class WideRequests {
     const [most, least] = policy === undefined ? [flushW, flushWLeast] : [policy.w, policy.w];
     const only = isKnown ? database : undefined;
     new FlushFlight(this.#context, only, most, least, this.#deadline(options), done).start();
-    this.#scans.sweepFromStart();
   }
 
   #deadline(options: RequestOptions): number {

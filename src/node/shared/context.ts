@@ -23,6 +23,7 @@ import type { NodeCounters } from './counters.ts';
 import type { Flights } from './flights.ts';
 import type { Hints } from './hints.ts';
 import type { Identity } from './identity.ts';
+import type { OpenFlushes } from './open-flushes.ts';
 import type { PeerRecords } from './peer-records.ts';
 import type { ScriptBook } from './script-book.ts';
 import type { SiblingComposer } from './sibling-composer.ts';
@@ -40,6 +41,7 @@ export interface NodeContext {
   readonly replica: Replica;
   /** What this replica promised and took of strict slots. */
   readonly records: RedoRecords;
+  readonly openFlushes: OpenFlushes;
   /** Rows kept for members that are away. */
   readonly hints: Hints;
   readonly identity: Identity;

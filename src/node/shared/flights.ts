@@ -49,6 +49,8 @@ export abstract class Flight {
   readStamp(_link: Link, _stamp: Stamp): void {}
   readRow(_link: Link, _row: Uint8Array, _horizon: number): void {}
   readFlushedUpTo(_link: Link, _stamp: Stamp): void {}
+  /** See `OpenFlushes.isOvertaken`. */
+  overtakenAt(_peer: NodeId): void {}
   storedBy(_peer: NodeId): void {}
   refusedBy(_peer: NodeId, _code: ErrorCode): void {}
   forwardReply(_peer: NodeId, _status: number, _body: ByteReader): void {}

@@ -6,7 +6,9 @@
 import { OwnerBits } from '../../coordinator/owner-bits.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import { writeFlushMarks } from '../../replica/flush-marks.ts';
 import { CONFIRM, writeSlotBallot } from '../../wire/record-messages.ts';
+import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { Flight } from '../shared/flights.ts';
 import type { Lead } from './lead.ts';
@@ -41,7 +43,7 @@ export class ConfirmFlight extends Flight {
 
   start(): void {
     const { flights, links, self } = this.#context;
-    const { slot, ballot } = this.#lead;
+    const { slot, ballot, flushes } = this.#lead;
     flights.add(this);
     // A lead that this node lost to itself is not there any more: see `StrictSlots.lead`.
     if (mayVote(this.#context, slot)) this.#confirmed.add(self);
@@ -50,17 +52,25 @@ export class ConfirmFlight extends Flight {
       if (writer === undefined) continue;
       this.#waiting.add(peer);
       writeSlotBallot(writer, CONFIRM, this.id, slot, ballot);
+      writeFlushMarks(writer, flushes);
     }
     this.#check();
   }
 
-  confirmedBy(peer: NodeId): void {
+  override readEqual({ member: { id: peer } }: Link): void {
     if (this.#waiting.delete(peer)) this.#confirmed.add(peer);
     this.#check();
   }
 
   outbid(_peer: NodeId): void {
     this.#finish(false);
+  }
+
+  /** An owner knows a later flush. It counts as a no only if this node cannot believe in that one. */
+  override readFlushedUpTo(link: Link): void {
+    const { slot, flushes } = this.#lead;
+    if (this.#context.replica.flushes.isAbove(slot, flushes)) this.#finish(false);
+    else this.peerLost(link.member.id);
   }
 
   override refusedBy(peer: NodeId): void {

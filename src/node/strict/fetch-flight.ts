@@ -12,6 +12,7 @@ import { FETCH } from '../../wire/record-messages.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { observeRow } from '../shared/context.ts';
 import { Flight } from '../shared/flights.ts';
+import { learnFlushes } from './flushes.ts';
 
 /** A partition has few slots, and records are small. */
 const timeoutMs = 5000;
@@ -58,6 +59,7 @@ export class FetchFlight extends Flight {
   fetched(slot: number, promised: Ballot, record: RedoRecord | undefined): void {
     if (this.#isOver) return;
     for (const row of record?.rows.values() ?? []) observeRow(this.#context, row);
+    if (record !== undefined) learnFlushes(this.#context, record.flushes);
     this.#pending++;
     const stored = (error: CodedError | undefined): void => {
       if (error !== undefined) this.#fail(error.code);

@@ -5,7 +5,9 @@
 
 import type { CodedError } from '../../base/errors.ts';
 import type { Ballot } from '../../paxos/ballot.ts';
+import { type FlushMark, isLaterFlush, NO_FLUSHES } from '../../replica/flush-marks.ts';
 import { type Fate, fateOf, type RecordId, type RedoRecord } from '../../replica/redo-records.ts';
+import { databaseOf } from '../../ring/databases.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { compareStamps, type Row, rowStamp, STAMP_BYTES, type Stamp } from '../../rows/row.ts';
 
@@ -97,6 +99,8 @@ export class Lead {
   number = 0;
   /** Rows that the next record has to carry. */
   pending: ReadonlyMap<RowKey, Row>;
+  /** See `RedoRecord.flushes`: of what is pending, and of the next record. */
+  flushes: readonly FlushMark[];
   /** See `RedoRecord.ancestors`. */
   readonly #ancestors: readonly RecordId[];
   /** What was pending before the latest record. */
@@ -118,8 +122,27 @@ export class Lead {
     this.ballot = won.ballot;
     const found = won.found.get(slot);
     this.pending = found?.rows ?? noRows;
+    this.flushes = found?.flushes ?? NO_FLUSHES;
     const last = found === undefined ? origin : { ballot: found.ballot, number: found.number };
     this.#ancestors = [last, ...(found?.ancestors ?? noRecords)].slice(0, ancestorsMax);
+  }
+
+  /**
+   * Goes by these flushes from now on. What was found and is older than one of them is dead by it, or was made of dead values and never decided.
+   * The next round writes, so that a majority knows of them before it shows that a key is gone.
+   */
+  goBy(flushes: readonly FlushMark[]): void {
+    if (flushes === this.flushes) return;
+    const emptied = flushes
+      .filter((mark) => isLaterFlush(mark, this.flushes))
+      .map(({ database }) => database);
+    this.flushes = flushes;
+    if (emptied.length === 0) return;
+    this.isOpen = true;
+    if (this.decided === 0)
+      this.pending = new Map(
+        [...this.pending].filter(([rowKey]) => !emptied.includes(databaseOf(rowKey, 2))),
+      );
   }
 
   /** The record of the next round: what it writes, over what is pending. */
@@ -130,7 +153,7 @@ export class Lead {
     this.isOpen = true;
     this.number++;
     const ancestors = now - this.won.wonAt < ancestorsMs ? this.#ancestors : noRecords;
-    return { ballot: this.ballot, number: this.number, ancestors, rows };
+    return { ballot: this.ballot, number: this.number, ancestors, flushes: this.flushes, rows };
   }
 
   /** The latest record is not to be decided. Some owners may hold it, so that another has to take its place. */

@@ -13,22 +13,22 @@ import type { Plan } from '../../coordinator/plan.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { RecordId, RedoRecord, RedoRecords } from '../../replica/redo-records.ts';
 import { writeRecord, writeRecordId } from '../../replica/redo-records.ts';
-import type { RowKey } from '../../rows/key.ts';
-import { type Row, rowLogical, rowTime, type Stamp } from '../../rows/row.ts';
+import { rowLogical, rowTime } from '../../rows/row.ts';
 import { writeFamilyHead } from '../../wire/messages.ts';
 import { DECIDED, RECORD } from '../../wire/record-messages.ts';
 import type { WriteProgress } from '../api/api.ts';
 import type { Link } from '../peers/links.ts';
-import { isTooFarAhead, type NodeContext, refusalCode } from '../shared/context.ts';
+import { type NodeContext, refusalCode } from '../shared/context.ts';
 import { Flight } from '../shared/flights.ts';
 import { isBusy } from './busy.ts';
+import { voteAfterFlushes } from './flushes.ts';
 import { type Guard, NO_GUARDS, writeGuards } from './guards.ts';
 import type { Lead } from './lead.ts';
 import { mayVote } from './may-vote.ts';
 
 /**
  * `decided`; `refused`: no owner took it; `open`: some may have, and another ballot has to find out; `unsent`: owners
- * changed since the lead was won; `flushed`: rows of it are dead by a flush that this node had not heard of; `unmet`: no owner took it,
+ * changed since the lead was won; `flushed`: it was made before a flush, and some owners may have taken it; `unmet`: no owner took it,
  * and one holds other rows than its guards say.
  */
 export type RecordOutcome = 'decided' | 'refused' | 'open' | 'unsent' | 'flushed' | 'unmet';
@@ -48,8 +48,6 @@ export class RecordFlight extends Flight implements WriteProgress {
   readonly #lead: Lead;
   readonly #record: RedoRecord;
   readonly #decidedBefore: RecordId | undefined;
-  /** Those of its rows that are known to be dead by a flush. */
-  readonly #dead: readonly RowKey[];
   /** None once an owner met them. */
   #guards: readonly Guard[];
   /** An owner that did not, and until when the other is waited for. */
@@ -84,10 +82,6 @@ export class RecordFlight extends Flight implements WriteProgress {
     this.#lead = lead;
     this.#record = record;
     this.#decidedBefore = lead.decided === 0 ? undefined : { ballot: lead.ballot, number: lead.decided };
-    const { replica } = context;
-    const isAnyFlushed = replica.flushes.changes > 0;
-    const isDead = ([rowKey, row]: [RowKey, Row]): boolean => replica.isFlushed(rowKey, row);
-    this.#dead = isAnyFlushed ? [...record.rows].filter(isDead).map(([rowKey]) => rowKey) : [];
     this.#guards = guards;
     this.#w = w;
     this.#done = done;
@@ -124,9 +118,13 @@ export class RecordFlight extends Flight implements WriteProgress {
   }
 
   #takeHere(): void {
-    const { self } = this.#context;
+    const { self, replica } = this.#context;
     const { slot } = this.#lead;
     this.#waiting.add(self);
+    if (replica.flushes.isAbove(slot, this.#record.flushes)) {
+      this.#flushedAt(self);
+      return;
+    }
     if (!mayVote(this.#context, slot)) {
       this.refusedBy(self, 'unavailable');
       return;
@@ -137,7 +135,8 @@ export class RecordFlight extends Flight implements WriteProgress {
       if (error === undefined) this.storedBy(self);
       else this.refusedBy(self, refusalCode(error));
     };
-    const verdict = this.#records.take(slot, this.#record, this.#decidedBefore, { stored });
+    const vote = voteAfterFlushes(this.#context, slot, this.#record, { stored }, () => this.#flushedAt(self));
+    const verdict = this.#records.take(slot, this.#record, this.#decidedBefore, vote);
     if (verdict !== 'taken') this.outbid(self);
   }
 
@@ -159,8 +158,6 @@ export class RecordFlight extends Flight implements WriteProgress {
       writeFamilyHead(writer, RECORD, this.id);
       writer.u16(this.#lead.slot);
       writeGuards(writer, this.#guards);
-      writer.u32(this.#dead.length);
-      for (const rowKey of this.#dead) writer.text(rowKey);
       writer.u32(this.#decidedBefore?.number ?? 0);
       writeRecord(writer, this.#record);
     } else {
@@ -263,18 +260,21 @@ export class RecordFlight extends Flight implements WriteProgress {
     this.#lose(peer);
   }
 
-  /**
-   * Rows of it are dead by a flush, of which the same frame told. Whatever the others say: it is not to be decided, and the next
-   * one takes its place.
-   */
-  override readFlushedUpTo(link: Link, stamp: Stamp): void {
-    if (this.#applied !== undefined || !this.#waiting.has(link.member.id)) return;
-    if (isTooFarAhead(this.#context, stamp)) {
-      this.refusedBy(link.member.id, 'clock-offset');
-      return;
+  override readFlushedUpTo(link: Link): void {
+    this.#flushedAt(link.member.id);
+  }
+
+  /** An owner knows a later flush. Whatever the others say: it is not to be decided, and the next one takes its place. */
+  #flushedAt(peer: NodeId): void {
+    if (this.#isOver || this.#applied !== undefined || !this.#waiting.has(peer)) return;
+    if (this.#context.replica.flushes.isAbove(this.#lead.slot, this.#record.flushes)) {
+      this.#answer('flushed', undefined);
+      this.#end();
+    } else {
+      // This node cannot believe in its stamp.
+      this.#isUncertain = true;
+      this.refusedBy(peer, 'clock-offset');
     }
-    this.#answer('flushed', undefined);
-    this.#end();
   }
 
   override peerLost(peer: NodeId): void {

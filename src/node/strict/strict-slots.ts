@@ -13,16 +13,16 @@ import { isLinearizable } from '../../coordinator/policy.ts';
 import { type Ballot, isBelow, readBallot, writeBallot } from '../../paxos/ballot.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import { readFlushMarks } from '../../replica/flush-marks.ts';
 import type { Fate, RecordId, RedoRecord, RedoRecords } from '../../replica/redo-records.ts';
 import { readRecord, readRecordId, writeRecord } from '../../replica/redo-records.ts';
-import { databaseOf } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { isRowKey, type RowKey, rowKeySlot } from '../../rows/key.ts';
-import { isRowIntact, ROW_HEADER_BYTES, rowStamp, STAMP_BYTES } from '../../rows/row.ts';
+import { isRowIntact, ROW_HEADER_BYTES, rowStamp, STAMP_BYTES, STAMP_NONE } from '../../rows/row.ts';
 import {
   FAMILY_RECORDS,
   writeFamilyHead,
-  writeFlushedUpTo,
+  writeReadEqual,
   writeReadFlushedUpTo,
   writeReadStamp,
   writeRefused,
@@ -30,12 +30,12 @@ import {
 } from '../../wire/messages.ts';
 import {
   CONFIRM,
-  CONFIRMED,
   DECIDED,
   FETCH,
   FETCHED,
   FETCHED_ALL,
   OUTBID,
+  OVERTAKEN,
   PREPARE,
   PROMISE,
   RECORD,
@@ -53,6 +53,7 @@ import { BallotFlight } from './ballot-flight.ts';
 import { isBusy } from './busy.ts';
 import { ConfirmFlight } from './confirm-flight.ts';
 import { FetchFlight } from './fetch-flight.ts';
+import { learnFlushes, tellFlushes, voteAfterFlushes } from './flushes.ts';
 import { type Guard, isMet, readGuards } from './guards.ts';
 import { KnownRows, Lead, type LeadDone, type WonBallot } from './lead.ts';
 import { mayVote } from './may-vote.ts';
@@ -100,13 +101,12 @@ export class StrictSlots implements FamilyHandler {
   }
 
   /**
-   * Whether requests of a policy go by the lead of their slot: linearizable ones of keys that several nodes hold, or held when
-   * a record was left behind.
+   * Whether requests of a policy go by the lead of their slot: linearizable ones where there are several members, or were when
+   * a record was left behind. A slot with one owner too, since another member may flush it.
    */
   isLed(policy: Policy, slot: number): boolean {
     if (!isLinearizable(policy, this.#context.n) || policy.conflicts === 'siblings') return false;
-    const { targets } = this.#context.plans.of(slot);
-    if (targets.length === 1 && !this.#records.keepsRows(slot)) return false;
+    if (this.#context.topology.members.length === 1 && !this.#records.keepsRows(slot)) return false;
     return this.#areRecordsKnown(slot);
   }
 
@@ -144,6 +144,7 @@ export class StrictSlots implements FamilyHandler {
   #ballotFor(slot: number, group: number): BallotFlight {
     const heard = this.#rounds.get(group) ?? 0;
     const won = (ballot: WonBallot): void => {
+      for (const { flushes } of ballot.found.values()) learnFlushes(this.#context, flushes);
       this.#won.set(group, ballot);
       if (ballot.ballot.round > heard) this.#rounds.delete(group);
     };
@@ -197,6 +198,11 @@ export class StrictSlots implements FamilyHandler {
     else new ConfirmFlight(this.#context, lead, r, deadline, done).start();
   }
 
+  /** Whether the next round of its slot would have this lead. */
+  holds({ slot, won }: Lead): boolean {
+    return this.#won.get(this.#records.groupOf(slot)) === won && this.#isHeld(won, slot);
+  }
+
   /** The lead is in doubt: the next round asks for it anew, with the slots that it was won with. */
   drop({ slot, won }: Lead): void {
     const group = this.#records.groupOf(slot);
@@ -247,10 +253,10 @@ export class StrictSlots implements FamilyHandler {
         this.#take(link, id, slotOf(reader), reader);
         return;
       case CONFIRM:
-        this.#confirm(link, id, slotOf(reader), readBallot(reader));
+        this.#confirm(link, id, slotOf(reader), reader);
         return;
-      case CONFIRMED:
-        if (flight instanceof ConfirmFlight) flight.confirmedBy(peer);
+      case OVERTAKEN:
+        flight?.overtakenAt(peer);
         return;
       case DECIDED: {
         const slot = slotOf(reader);
@@ -287,10 +293,18 @@ export class StrictSlots implements FamilyHandler {
   }
 
   #outbid(link: Link, id: number, slot: number, ballot: Ballot, fate?: Fate): void {
+    // A record that others built upon may have lost its rows to a flush.
+    if (fate !== undefined) tellFlushes(this.#context, link, slot);
     const writer = this.#context.links.writer(link);
     if (writer === undefined) return;
     writeSlotBallot(writer, OUTBID, id, slot, ballot);
     writer.u8(fates.indexOf(fate));
+  }
+
+  #flushed(link: Link, id: number, slot: number): void {
+    tellFlushes(this.#context, link, slot);
+    const writer = this.#context.links.writer(link);
+    if (writer !== undefined) writeReadFlushedUpTo(writer, id, STAMP_NONE);
   }
 
   /** An owner promised a slot to a higher ballot. It may say so when the majority was already there. */
@@ -339,24 +353,25 @@ export class StrictSlots implements FamilyHandler {
     const context = this.#context;
     const { replica } = context;
     const guards = readGuards(reader);
-    const known = new Set<RowKey>();
-    for (let left = reader.u32(); left > 0; left--) known.add(reader.text());
     const number = reader.u32();
     const record = readRecord(reader);
     const decided = number === 0 ? undefined : { ballot: record.ballot, number };
     let refusal: ErrorCode | undefined = mayVote(this.#context, slot) ? undefined : 'unavailable';
-    // A write after a flush must not be dead by it, though its leader has a slow clock and did not hear of it.
-    let flushed: RowKey | undefined;
+    if (!learnFlushes(context, record.flushes)) refusal ??= 'clock-offset';
     for (const [rowKey, row] of record.rows) {
       if (!isRowKey(rowKey) || rowKeySlot(rowKey) !== slot || row.length < ROW_HEADER_BYTES)
         throw new CodedError('protocol', 'none', 'a RECORD without whole rows of its slot');
       if (isTooFarAhead(context, rowStamp(row))) refusal ??= 'clock-offset';
       else if (!isRowIntact(rowKey, row)) refusal ??= 'corrupt';
       else observeRow(context, row);
-      if (replica.isFlushed(rowKey, row) && !known.has(rowKey)) flushed = rowKey;
     }
     if (refusal !== undefined) {
       this.#refuse(link, id, refusal);
+      return;
+    }
+    const flushed = (): void => this.#flushed(link, id, slot);
+    if (replica.flushes.isAbove(slot, record.flushes)) {
+      flushed();
       return;
     }
     const unmet = guards.find((guard) => !isMet(replica, guard));
@@ -365,27 +380,23 @@ export class StrictSlots implements FamilyHandler {
       if (writer !== undefined) writeReadStamp(writer, id, unmet.stamp);
       return;
     }
-    if (flushed !== undefined) {
-      const writer = context.links.writer(link);
-      const stamp = replica.flushes.of(flushed);
-      if (writer === undefined) return;
-      writeFlushedUpTo(writer, 0, stamp, databaseOf(flushed, 2));
-      writeReadFlushedUpTo(writer, id, stamp);
-      return;
-    }
-    const verdict = this.#records.take(slot, record, decided, new OwedStored(context, link, id));
+    const vote = voteAfterFlushes(context, slot, record, new OwedStored(context, link, id), flushed);
+    const verdict = this.#records.take(slot, record, decided, vote);
     if (verdict === 'outbid') this.#outbid(link, id, slot, this.#records.promised(slot)!);
     else this.#heard(slot);
   }
 
-  #confirm(link: Link, id: number, slot: number, ballot: Ballot): void {
+  #confirm(link: Link, id: number, slot: number, reader: ByteReader): void {
+    const ballot = readBallot(reader);
+    const flushes = readFlushMarks(reader);
     const promised = this.#records.promised(slot);
     if (!mayVote(this.#context, slot)) this.#refuse(link, id, 'unavailable');
     else if (isBelow(ballot, promised)) this.#outbid(link, id, slot, promised!);
+    else if (this.#context.replica.flushes.isAbove(slot, flushes)) this.#flushed(link, id, slot);
     else {
       this.#heard(slot);
       const writer = this.#context.links.writer(link);
-      if (writer !== undefined) writeFamilyHead(writer, CONFIRMED, id);
+      if (writer !== undefined) writeReadEqual(writer, id);
     }
   }
 
@@ -426,6 +437,7 @@ export class StrictSlots implements FamilyHandler {
   tick(now: number): void {
     if (now < this.#tickAt) return;
     this.#tickAt = now + tickEveryMs;
+    this.#context.openFlushes.tick(now, (node) => this.#context.links.isLive(node));
     this.#records.renewNotes();
     if (now >= this.#finishAt) this.#finishSome(now);
   }

@@ -24,6 +24,7 @@ const recordOf = (number: number): RedoRecord => ({
   ballot: ballotOf(1),
   number,
   ancestors: [],
+  flushes: [],
   rows: new Map([[rowKey, row]]),
 });
 const full = new CodedError('storage-full', 'fail', 'refused');
@@ -92,7 +93,13 @@ describe('redo records', () => {
     const next = slot ^ 1;
     const far = slot ^ 16;
     assert.ok(one.records.promise(slot, ballotOf(3), one.waiter));
-    const record = { ballot: ballotOf(5), number: 1, ancestors: [], rows: new Map([[rowKey, row]]) };
+    const record = {
+      ballot: ballotOf(5),
+      number: 1,
+      ancestors: [],
+      flushes: [],
+      rows: new Map([[rowKey, row]]),
+    };
     assert.equal(one.records.take(slot, { ...record, ballot: ballotOf(2) }, undefined, one.waiter), 'outbid');
     assert.equal(one.records.take(slot, record, undefined, one.waiter), 'taken');
     one.settle();
