@@ -223,10 +223,7 @@ export const HUNTS: readonly Hunt[] = [
     seedsMax: 60,
   },
   { bug: 'record-before-flush', bias: FLUSHES, seedsMax: 60 },
-  { bug: 'confirm-before-flush', bias: FLUSHES, seedsMax: 60 },
   { bug: 'vote-during-flush', bias: FLUSHES, seedsMax: 60 },
-  { bug: 'overtaken-flush-counted', bias: FLUSHES, seedsMax: 60 },
-  { bug: 'found-outlives-flush', bias: FLUSHES, seedsMax: 60 },
   {
     bug: 'floor-forgotten',
     bias: {

@@ -28,13 +28,12 @@ describe('one strict slot', () => {
       { isExpiring: true, hasOneClock: true, wish: 'expired-for-good' },
     ],
   ] as const) {
-    it(`is as promised with ${what}`, () => assert.equal(firstFailure(options, 1, 2000), undefined));
+    it(`is as promised with ${what}`, () => assert.equal(firstFailure(options, 1, 5000), undefined));
   }
 
   // The limits that docs/design/strict.md names.
   for (const [wish, options] of [
-    ['overlapped-flush-atomic', { isFlushing: true }],
-    ['unheard-flush-atomic', { isFlushing: true }],
+    ['unknown-flush-atomic', { isFlushing: true }],
     ['expired-for-good', { isExpiring: true }],
   ] as const) {
     it(`does not grant the wish ${wish}`, () =>
@@ -62,9 +61,13 @@ describe('one strict slot', () => {
     ['joint-write-one-list', { isChanging: true }, 20_000],
     ['flush-clocks-of-one', { isFlushing: true }, 5000],
     ['flush-stamp-of-one', { isFlushing: true }, 5000],
-    ['record-not-observed', { isFlushing: true }, 5000],
-    ['record-below-flush', { isFlushing: true }, 5000],
-    ['pending-outlives-flush', { isFlushing: true }, 5000],
+    ['record-before-flush', { isFlushing: true }, 5000],
+    ['confirm-before-flush', { isFlushing: true }, 5000],
+    ['overtaken-flush-counted', { isFlushing: true }, 5000],
+    ['found-outlives-flush', { isFlushing: true }, 5000],
+    ['withdrawn-not-replaced', { isFlushing: true }, 5000],
+    ['flush-not-learned', { isFlushing: true }, 5000],
+    ['flush-shown-unspread', { isFlushing: true }, 15_000],
     ['expired-row-missing', { isExpiring: true }, 5000],
     ['expired-by-replica', { isExpiring: true }, 5000],
   ] as const) {

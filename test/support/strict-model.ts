@@ -22,7 +22,7 @@ export interface ModelOptions {
   readonly isExpiring?: boolean;
   readonly hasOneClock?: boolean;
   /** Asks for more than is promised. */
-  readonly wish?: 'overlapped-flush-atomic' | 'unheard-flush-atomic' | 'expired-for-good';
+  readonly wish?: 'unknown-flush-atomic' | 'expired-for-good';
   readonly mutant?: string;
 }
 
@@ -38,6 +38,8 @@ interface Redo {
   readonly n: number;
   readonly rows: Rows;
   readonly page: number;
+  /** The flush that its leader knew of. */
+  readonly floor: number;
   cleared: boolean;
 }
 
@@ -54,7 +56,7 @@ interface Message {
   /** Stamps of the rows that the round ran on: an owner that holds others takes nothing. */
   readonly guards?: readonly number[] | undefined;
   readonly decided?: readonly [number, number] | undefined;
-  /** A stamp: of a flush, the last that the leader of a record knows; or the highest that a node saw. */
+  /** A stamp: of a flush, the last that a node knows; or the highest that a node saw. */
   readonly s?: number;
 }
 
@@ -84,8 +86,6 @@ interface Flush {
   readonly request: Request;
   phase: 'clocks' | 'stamp' | 'over';
   heard: number;
-  /** It was answered while a node that believes to lead had not heard of it. */
-  isUnheard: boolean;
 }
 
 /** What a node does as coordinator: forgotten by a crash. */
@@ -114,8 +114,12 @@ interface Lane {
   isOpen: boolean;
   /** Of its record, until an owner met them. */
   guards: readonly number[] | undefined;
-  /** The flush that it knew of when it made its record. */
+  /** The flush that what is pending, and its next record, go by. */
   floor: number;
+  /** Its record takes the place of one from before a flush: the request is carried out when that is decided. */
+  isReplacing: boolean;
+  /** The flush that its GET told the others of. */
+  handed: number;
   top: number;
   out: string;
   record: Redo | undefined;
@@ -136,7 +140,11 @@ interface ModelNode {
   floor: number;
   /** The highest stamp that it saw. */
   highest: number;
+  /** The highest stamp in a record that it voted for. */
+  voted: number;
   // Forgotten by a crash.
+  /** Votes that wait for the stamp of a flush which asked for its clock; undefined while none did. */
+  waiting: (() => void)[] | undefined;
   isApplied: boolean;
   lane: Lane | undefined;
 }
@@ -229,16 +237,6 @@ function isLinearizable(requests: readonly Request[]): boolean {
 const writerOf = ({ out }: Request, requests: readonly Request[]): Request | undefined =>
   requests.find(({ id }) => id === out.at(-1));
 
-/** After a flush that was answered a majority shows no row that was acknowledged before it, and no write is dead by it. */
-function isFlushKept(flush: Request, requests: readonly Request[]): boolean {
-  return requests.every((request) => {
-    if (request.state !== 'ok' || request.begin < flush.end) return true;
-    if (!request.isFast) return request.stamp === 0 || request.stamp > flush.stamp;
-    const writer = writerOf(request, requests);
-    return writer === undefined || writer.end > flush.begin;
-  });
-}
-
 /** Whether a GET found nothing, and a later one a value from before. */
 function hasComeBack(requests: readonly Request[]): boolean {
   const gets = requests.filter(({ kind, state }) => kind === 'get' && state === 'ok');
@@ -254,15 +252,8 @@ function hasComeBack(requests: readonly Request[]): boolean {
 function isAsPromised({ requests, flush }: World, { wish }: ModelOptions): boolean {
   if (wish === 'expired-for-good') return !hasComeBack(requests);
   if (flush === undefined || flush.request.state === 'fail') return isLinearizable(requests);
-  const { request, isUnheard } = flush;
-  if (request.state !== 'ok') return true;
-  if (!isFlushKept(request, requests)) return false;
-  // What is unknown has no end.
-  const isOverlapped = requests.some(
-    ({ state, begin, end }) => state !== 'fail' && begin < request.end && end > request.begin,
-  );
-  if (isOverlapped && wish !== 'overlapped-flush-atomic') return true;
-  if (isUnheard && wish !== 'unheard-flush-atomic') return true;
+  const { request } = flush;
+  if (request.state !== 'ok' && wish !== 'unknown-flush-atomic') return true;
   return isLinearizable([...requests, request]);
 }
 
@@ -297,6 +288,8 @@ class World {
       page: 0,
       floor: 0,
       highest: 0,
+      voted: 0,
+      waiting: undefined,
       isApplied: false,
       lane: undefined,
     }));
@@ -411,7 +404,6 @@ class World {
   }
 
   #observe(node: ModelNode, { rows }: Redo): void {
-    if (this.#has('record-not-observed')) return;
     for (const { s } of Object.values(rows)) node.highest = Math.max(node.highest, s);
   }
 
@@ -419,7 +411,8 @@ class World {
 
   beginFlush(x: number, request: Request): void {
     Object.assign(request, { begin: this.#now++, state: 'unknown', isFast: true });
-    this.flush = { x, request, phase: 'clocks', heard: 0, isUnheard: false };
+    this.flush = { x, request, phase: 'clocks', heard: 0 };
+    this.nodes[x]!.waiting ??= [];
     this.#sendAll(x, { t: 'clock' });
     this.#flushHeard(this.flush, x);
   }
@@ -438,12 +431,9 @@ class World {
       Object.assign(flush, { phase: 'stamp', heard: 0 });
       this.#learnFlush(node, request.stamp);
       this.#sendAll(x, { t: 'flush', s: request.stamp });
-      this.#flushHeard(flush, x);
+      if (this.#isInTime(node, request.stamp)) this.#flushHeard(flush, x);
     } else {
       flush.phase = 'over';
-      flush.isUnheard = this.nodes.some(
-        ({ lane, floor }) => lane !== undefined && lane.r !== 0 && floor === 0,
-      );
       Object.assign(request, { state: 'ok', out: 'ok', end: this.#now++ });
     }
   }
@@ -452,16 +442,49 @@ class World {
   #serveFlush(x: number, y: number, { t, s = 0 }: Message): boolean {
     const { flush } = this;
     const node = this.nodes[y]!;
-    if (t === 'clock') this.#send(y, x, { t: 'clocks', s: Math.max(this.#wall(node), node.highest) });
-    else if (t === 'flush') {
+    if (t === 'clock') {
+      node.waiting ??= [];
+      this.#send(y, x, { t: 'clocks', s: Math.max(this.#wall(node), node.highest) });
+    } else if (t === 'flush') {
       this.#learnFlush(node, s);
-      this.#send(y, x, { t: 'stamp' });
+      if (this.#isInTime(node, s)) this.#send(y, x, { t: 'stamp' });
     } else if (t !== 'clocks' && t !== 'stamp') return false;
     else if (flush?.phase === t) {
       node.highest = Math.max(node.highest, s);
       this.#flushHeard(flush, x);
     }
     return true;
+  }
+
+  /** A node has the stamp of the flush: whether that kills all it voted for. */
+  #isInTime(node: ModelNode, s: number): boolean {
+    const isInTime = node.voted < s || this.#has('overtaken-flush-counted');
+    this.stopWaiting(node);
+    return isInTime;
+  }
+
+  stopWaiting(node: ModelNode): void {
+    const { waiting = [] } = node;
+    node.waiting = undefined;
+    for (const vote of waiting) vote();
+  }
+
+  /** For a record that was taken. */
+  #vote(node: ModelNode, record: Redo, done: (t: 'stored' | 'dead') => void): void {
+    if (node.waiting !== undefined) node.waiting.push(() => this.#vote(node, record, done));
+    else if (node.floor > record.floor && !this.#has('record-before-flush')) done('dead');
+    else {
+      node.voted = Math.max(node.voted, ...Object.values(record.rows).map(({ s }) => s));
+      done('stored');
+    }
+  }
+
+  /** What was found and is older than the flush is dead by it, or was made of dead values. */
+  #goByFlush({ floor }: ModelNode, lane: Lane): void {
+    if (floor <= lane.floor) return;
+    lane.floor = floor;
+    if (!this.#has('flush-shown-unspread')) lane.isOpen = true;
+    if (lane.decided === undefined && !this.#has('found-outlives-flush')) lane.pending = {};
   }
 
   giveUpFlush(): void {
@@ -504,13 +527,14 @@ class World {
       decided: undefined,
       applied: undefined,
     } as unknown as Lane;
-    Object.assign(node.lane, { request, tries: 0, isSlow: request.kind !== 'get' });
+    Object.assign(node.lane, { request, tries: 0, isSlow: request.kind !== 'get', isReplacing: false });
     this.#go(x);
   }
 
   #go(x: number): void {
     const { lane, promised, page } = this.nodes[x]!;
     assert(lane !== undefined, 'a coordinator has a lane');
+    this.#goByFlush(this.nodes[x]!, lane);
     if (!lane.isSlow) this.#look(x, lane);
     else if (lane.r === 0 || lane.r !== promised || lane.page !== page) this.#ask(x, lane, promised);
     else if (lane.known.size < 2) this.#readOrGuard(x, lane);
@@ -531,14 +555,17 @@ class World {
       seen: isOpen ? none : this.#told(node, key),
       page: lane.r === 0 ? node.page : lane.page,
     });
-    this.#sendAll(x, { t: 'look', key, q: lane.q });
+    lane.handed = node.floor;
+    this.#sendAll(x, { t: 'look', key, q: lane.q, s: node.floor });
     this.#looked(x, lane);
   }
 
   #looked(x: number, lane: Lane): void {
-    const { page } = this.nodes[x]!;
+    const { page, floor } = this.nodes[x]!;
     const all = 2 ** this.#count - 1;
-    if (this.#isEnough(lane.heard, 'ask', page)) {
+    // A flush is shown only when a majority knows of it.
+    if (floor > lane.handed) this.#look(x, lane);
+    else if (this.#isEnough(lane.heard, 'ask', page)) {
       lane.request.isFast = true;
       lane.request.wall = this.#wall(this.nodes[x]!);
       this.#finish(lane, 'ok', shown(lane.seen.v, lane.request.wall)[0]);
@@ -579,6 +606,9 @@ class World {
     if (!this.#isEnough(lane.heard, 'ask', lane.page)) return;
     const { best } = lane;
     if (best !== undefined && !best.cleared && !this.#has('carry-forgotten')) lane.pending = { ...best.rows };
+    lane.floor = best?.floor ?? 0;
+    this.#learnFlush(this.nodes[x]!, lane.floor);
+    this.#goByFlush(this.nodes[x]!, lane);
     if (this.#has('term-unfounded') && Object.keys(lane.pending).length === 0) lane.isOpen = false;
     this.#readOrGuard(x, lane);
   }
@@ -603,7 +633,7 @@ class World {
   #read(x: number, lane: Lane, phase: 'read' | 'confirm' = 'read'): void {
     const [first, second] = this.nodes[x]!.rows;
     Object.assign(lane, { phase, heard: 1 << x, q: ++this.#questions, base: [first, second] });
-    this.#sendAll(x, { t: 'read', r: lane.r, q: lane.q });
+    this.#sendAll(x, { t: 'read', r: lane.r, q: lane.q, s: lane.floor });
     this.#hasRead(x, lane);
   }
 
@@ -620,8 +650,11 @@ class World {
   #run(x: number, lane: Lane, isSure: boolean, guards?: readonly number[]): void {
     const node = this.nodes[x]!;
     const { request, pending, base } = lane;
-    const rowOf = (key: number): Row =>
-      this.#has('pending-outlives-flush') ? (pending[key] ?? base[key]!) : newest(pending[key], base[key]!);
+    if (node.floor > lane.floor) {
+      this.#go(x);
+      return;
+    }
+    const rowOf = (key: number): Row => newest(pending[key], base[key]!);
     Object.assign(request, { wall: this.#wall(node), stamp: 0 });
     const { out, writes } = execute(request, (key) => rowOf(key).v);
     if (Object.keys(writes).length === 0 && (!lane.isOpen || this.#has('undecided-shown'))) {
@@ -640,18 +673,55 @@ class World {
       lane.writtenIn[Number(key)] = lane.n + 1;
       request.stamp = lane.top;
     }
-    const record = { r: lane.r, n: ++lane.n, rows, page: lane.page, cleared: false };
-    Object.assign(lane, { phase: 'write', out, heard: 0, refused: 0, record, pending: rows, isOpen: true });
-    Object.assign(lane, { guards, floor: node.floor });
-    const mayTake = guards === undefined || this.#has('guarded-taken-first');
-    if (mayTake && this.#take(node, record, lane.decided) === 'stored') lane.heard = 1 << x;
-    this.#sendAll(x, { t: 'write', record, decided: lane.decided, guards, s: node.floor });
+    lane.out = out;
+    this.#propose(x, lane, rows, guards);
+  }
+
+  #propose(x: number, lane: Lane, rows: Rows, guards?: readonly number[]): void {
+    const record = { r: lane.r, n: ++lane.n, rows, page: lane.page, floor: lane.floor, cleared: false };
+    Object.assign(lane, {
+      phase: 'write',
+      heard: 0,
+      refused: 0,
+      record,
+      pending: rows,
+      isOpen: true,
+      guards,
+    });
+    this.#sendAll(x, { t: 'write', record, decided: lane.decided, guards });
+    if (guards === undefined || this.#has('guarded-taken-first')) this.#takeOwn(x, lane, record);
+  }
+
+  #takeOwn(x: number, lane: Lane, record: Redo): void {
+    const node = this.nodes[x]!;
+    if (this.#take(node, record, lane.decided) !== 'stored') return;
+    this.#vote(node, record, (t) => {
+      if (lane.phase !== 'write' || lane.record !== record) return;
+      if (t === 'dead') this.#replace(x, lane);
+      else this.#voted(x, lane, x);
+    });
+  }
+
+  #voted(x: number, lane: Lane, by: number): void {
+    lane.heard |= 1 << by;
     if (this.#isEnough(lane.heard, 'write', lane.page)) this.#decide(x, lane);
+  }
+
+  /** Its record is from before a flush. Whoever leads next may find it, until another is decided in its place. */
+  #replace(x: number, lane: Lane): void {
+    lane.pending = lane.carried;
+    this.#goByFlush(this.nodes[x]!, lane);
+    lane.carried = lane.pending;
+    lane.isReplacing = !this.#has('withdrawn-not-replaced');
+    if (lane.isReplacing) this.#propose(x, lane, lane.pending);
+    else this.#go(x);
   }
 
   #decide(x: number, lane: Lane): void {
     const node = this.nodes[x]!;
-    this.#finish(lane, 'ok', lane.out);
+    const { isReplacing } = lane;
+    if (isReplacing) Object.assign(lane, { phase: 'idle', isReplacing: false });
+    else this.#finish(lane, 'ok', lane.out);
     const id = idOf(lane.record);
     Object.assign(lane, { isOpen: false, decided: id, applied: { id, by: 0, page: lane.page } });
     this.#sendAll(x, { t: 'done', r: id[0], n: id[1] });
@@ -662,6 +732,7 @@ class World {
       for (const key of Object.keys(lane.record!.rows)) lane.known.add(Number(key));
       this.#applied(x, lane, x);
     }
+    if (isReplacing) this.#go(x);
   }
 
   #applied(x: number, lane: Lane, by: number): void {
@@ -698,6 +769,7 @@ class World {
     const isLast = record !== undefined && compare(idOf(record), [r, m.n ?? 0]) === 0;
     switch (m.t) {
       case 'look':
+        this.#learnFlush(node, m.s!);
         if (this.#isOpen(node, m.key!)) answer('busy', { q: m.q! });
         else answer('seen', { q: m.q!, row: this.#told(node, m.key!) });
         return true;
@@ -710,15 +782,19 @@ class World {
         return true;
       case 'read':
         if (r < promised && !this.#has('read-unchecked')) answer('no', { q: m.q! });
+        else if (node.floor > m.s! && !this.#has('confirm-before-flush'))
+          answer('dead', { q: m.q!, s: node.floor });
         else answer('rows', { q: m.q!, rows: [node.rows[0], node.rows[1]] });
         return true;
       case 'write': {
+        const sent = m.record!;
+        const tell = (t: string): void => answer(t, { n: sent.n, s: node.floor });
+        if (!this.#has('flush-not-learned')) this.#learnFlush(node, sent.floor);
         const isUnmet = m.guards?.some((s, key) => s !== node.rows[key]!.s) && !this.#has('guards-ignored');
-        const isDead =
-          Object.values(m.record!.rows).some(({ s }) => s <= node.floor && s > m.s!) &&
-          !this.#has('record-below-flush');
-        const t = isUnmet ? 'no' : isDead ? 'dead' : this.#take(node, m.record!, m.decided);
-        if (t !== 'late') answer(t, { n: m.record!.n, s: node.floor });
+        const isDead = node.floor > sent.floor && !this.#has('record-before-flush');
+        const t = isDead ? 'dead' : isUnmet ? 'no' : this.#take(node, sent, m.decided);
+        if (t === 'stored') this.#vote(node, sent, tell);
+        else if (t !== 'late') tell(t);
         return true;
       }
       case 'done':
@@ -762,25 +838,21 @@ class World {
       lane.base = [newest(lane.base[0], m.rows![0]), newest(lane.base[1], m.rows![1])];
       this.#hasRead(y, lane);
     } else if (m.t === 'stored' && lane.phase === 'write' && m.n === lane.n) {
-      lane.heard |= 1 << x;
-      if (lane.guards !== undefined) this.#met(y, lane);
-      if (this.#isEnough(lane.heard, 'write', lane.page)) this.#decide(y, lane);
-    } else if (m.t === 'dead' && lane.phase === 'write' && m.n === lane.n) {
+      if (lane.guards === undefined) this.#voted(y, lane, x);
+      else this.#met(y, lane, x);
+    } else if (m.t === 'dead') {
       this.#learnFlush(this.nodes[y]!, m.s!);
-      // Whoever leads next may find the record: what is written anew must not be alive in it.
-      if (lane.request.stamp > m.s!) this.giveUp(y);
-      else {
-        lane.pending = lane.carried;
-        this.#go(y);
-      }
+      if (lane.phase === 'write' && m.n === lane.n) this.#replace(y, lane);
+      else if ((lane.phase === 'read' || lane.phase === 'confirm') && m.q === lane.q) this.#go(y);
     } else if (m.t === 'no' && lane.phase !== 'idle' && lane.phase !== 'look') this.#refused(x, y, lane, m);
   }
 
-  #met(x: number, lane: Lane): void {
+  #met(x: number, lane: Lane, by: number): void {
     const { record, decided } = lane;
     lane.guards = undefined;
-    if (this.#take(this.nodes[x]!, record!, decided) === 'stored') lane.heard |= 1 << x;
-    this.#sendAll(x, { t: 'write', record, decided, s: lane.floor });
+    lane.heard |= 1 << by;
+    this.#sendAll(x, { t: 'write', record, decided });
+    this.#takeOwn(x, lane, record!);
   }
 
   #refused(x: number, y: number, lane: Lane, m: Message): void {
@@ -812,7 +884,7 @@ class World {
     if (node.lane !== undefined && node.lane.phase !== 'idle') node.lane.request.told = this.#now++;
     if (this.flush?.x === x) this.giveUpFlush();
     const promised = this.#has('promise-lost') ? 0 : node.promised;
-    Object.assign(node, { isUp: false, lane: undefined, isApplied: false, promised });
+    Object.assign(node, { isUp: false, lane: undefined, isApplied: false, waiting: undefined, promised });
   }
 
   /** A disk is lost, if all others are whole. */
@@ -826,6 +898,7 @@ class World {
       rows: [none, none],
       floor: 0,
       highest: 0,
+      voted: 0,
     });
   }
 
@@ -906,9 +979,10 @@ export function holds(seed: number, options: ModelOptions = {}): boolean {
     if (options.isExpiring) return random(5) * tick;
     return random(3) === 0 ? random(5) * 8000 : 0;
   });
-  // The flush comes before this request. In half of the histories clients wait for it, and it for them.
+  // The flush comes before this request. Clients may wait for it, and it for them; or go on one by one while its stamp is late.
   const flushAt = options.isFlushing ? 1 + random(total - 1) : -1;
-  const isFlushAlone = options.isFlushing && random(2) === 0;
+  const flushMode = options.isFlushing ? ['alone', 'late', 'among', 'among'][random(4)] : undefined;
+  const isFlushAlone = flushMode === 'alone';
   const count = world.nodes.length;
   const trouble = random(4);
   let next = 0;
@@ -923,6 +997,7 @@ export function holds(seed: number, options: ModelOptions = {}): boolean {
     } else if (dice < 90 && isFlushAlone && world.isFlushing) {
       if (random(20) === 0) world.giveUpFlush();
     } else if (dice < 90) {
+      if (flushMode === 'late' && (isBusy() || world.flush?.phase === 'clocks')) continue;
       if (next >= total || !node.isUp || world.isBusy(x) || !world.isOwner(x)) continue;
       requests[next]!.expect = random(2) === 0 ? '' : valueSeen;
       world.requests.push(requests[next]!);
@@ -933,6 +1008,7 @@ export function holds(seed: number, options: ModelOptions = {}): boolean {
       else if (trouble > 0 && random(6) === 0) random(3) === 0 ? world.lose(x) : world.crash(x);
     } else if (dice < 190) {
       if (world.isBusy(x) && random(8) === 0) world.giveUp(x);
+      else if (node.waiting !== undefined && random(3) === 0) world.stopWaiting(node);
     } else if (dice < 215) {
       if (node.isUp)
         world.turnPage(
@@ -948,7 +1024,8 @@ export function holds(seed: number, options: ModelOptions = {}): boolean {
       const pipe = world.pipes[at]!;
       const fate = random(100);
       if (pipe.length === 0) continue;
-      if (fate < 4 * trouble) pipe.shift();
+      if (pipe[0]!.t === 'flush' && flushMode === 'late') pipe.push(pipe.shift()!);
+      else if (fate < 4 * trouble) pipe.shift();
       else if (fate < 6 * trouble) pipe.push(pipe[random(pipe.length)]!);
       else world.deliver(Math.floor(at / count), at % count, pipe.shift()!);
     }
@@ -974,6 +1051,7 @@ function isAnswered(
     world.requests.push(request);
     for (let tries = 0; request.state !== 'ok'; tries++) {
       if (tries === 20) return false;
+      for (const node of world.nodes) world.stopWaiting(node);
       if (world.isBusy(x)) world.giveUp(x);
       world.begin(x, request);
       for (let moved = true; moved && world.isBusy(x); ) {
