@@ -74,9 +74,10 @@ export function tellChanges(
   before: readonly CollectionBefore[],
 ): void {
   if (call.data.eventClasses === 0 || silent.has(call.command.fullName)) return;
-  for (const [at, { kind, changes }] of collections.entries()) {
+  for (const [at, collection] of collections.entries()) {
     const was = before[at]!;
-    if (changes === was.changes) continue;
+    if (!collection.differsSince(was.changes)) continue;
+    const { kind } = collection;
     const key = call.keys[at]!;
     if (was.kind === 0 && kind !== 0) call.data.tell(key, 'new');
     // What is stored anew and empty is no more than deleted.

@@ -20,6 +20,7 @@ import type { Random } from '../ports/random.ts';
 import type { ScriptEngine } from '../ports/scripts.ts';
 import type { RespValue } from '../resp/value.ts';
 import { databasePrefix } from '../ring/databases.ts';
+import { isSameChange } from '../rows/context.ts';
 import { Account, OWNER } from '../users/account.ts';
 import { Rights } from '../users/rights.ts';
 import { Call, type CallRunner, type Command, type CommandContext, findSubcommand } from './command.ts';
@@ -185,7 +186,7 @@ export function scriptsContext(engine: ScriptEngine<RespValue>, random: Random):
 
 function isUnchanged(view: KeysView, { key, context: seen, isThere }: WatchedKey): boolean {
   const now = view.versions(key);
-  return now.versions.length > 0 === isThere && equalBytes(now.context, seen);
+  return now.versions.length > 0 === isThere && isSameChange(now.context, seen);
 }
 
 /** All classes of events: who hears of them is found out where they are told. */

@@ -43,9 +43,10 @@ function difference([first, ...others]: readonly Collection[]): readonly ByteStr
 }
 
 function add(set: Collection, name: ByteString): boolean {
-  if (set.get(name) !== undefined) return false;
-  set.set(name, noBytes);
-  return true;
+  const isNew = set.get(name) === undefined;
+  if (isNew) set.set(name, noBytes);
+  else set.reaffirm(name);
+  return isNew;
 }
 
 function combined(combine: Combine): Handler {
@@ -136,7 +137,6 @@ function isMember(set: Values, member: Uint8Array): number {
 }
 
 export const SETS_HANDLERS: HandlerTable = {
-  // A member that is there is not written again: it changes nothing.
   sadd: writing(KIND_SET, ({ args }, set) =>
     args.slice(2).reduce((count, member) => count + (add(set!, byteString(member)) ? 1 : 0), 0),
   ),

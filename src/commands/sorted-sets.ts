@@ -91,7 +91,10 @@ export function addMembers(set: Collection, { words, members }: Addition): RespV
       if ((words.has('LT') && next >= current) || (words.has('GT') && next <= current)) continue;
     }
     last = next;
-    if (next === current) continue;
+    if (next === current) {
+      set.reaffirm(member);
+      continue;
+    }
     if (current === undefined) added++;
     else updated++;
     setScore(set, member, next);

@@ -76,6 +76,8 @@ interface Step {
   /** The entry that was there. */
   readonly before?: Entry | undefined;
   readonly isClear?: boolean;
+  /** See `reaffirm`. */
+  readonly isReaffirmed?: boolean;
   undo(): void;
 }
 
@@ -88,6 +90,8 @@ export class Collection {
   mark: () => WriterMark = noMark;
   /** Whether it may lie in several rows: not where a storage drops some of them by itself. */
   mayPart = false;
+  /** Whether `reaffirm` writes: only where somebody may remove a value at the same time. */
+  mayReaffirm = false;
   /** Series that the head told of before the last change, and does not now: their parts can go. */
   seriesLeft: readonly ByteString[] = noSeries;
   /** The head that was written last has values of others, too, that are not shown here. */
@@ -227,6 +231,21 @@ export class Collection {
     this.#bytesChanged += bytes;
   }
 
+  /**
+   * Writes a value that is there again, as it is: a remove that has not seen this does not take it. No reader sees a change.
+   * @throws CodedError as `get`
+   */
+  reaffirm(name: ByteString): void {
+    if (!this.mayReaffirm) return;
+    const before = this.#layout.entries.get(name);
+    // What lies in no row yet is written anyway.
+    if (before?.part === undefined) return;
+    const { value, expireAt } = this.#layout.valueOf(before);
+    const after: Entry = { name, value: { value, expireAt }, part: undefined };
+    this.#swap(before, after, true);
+    this.#bytesChanged += bytesOfEntry(after);
+  }
+
   /** The last value takes the key with it. @returns whether it was there */
   delete(name: ByteString): boolean {
     const before = this.#layout.entries.get(name);
@@ -260,7 +279,7 @@ export class Collection {
     this.#expireAt = expireAt;
   }
 
-  #swap(before: Entry | undefined, after: Entry | undefined): void {
+  #swap(before: Entry | undefined, after: Entry | undefined, isReaffirmed = false): void {
     const { entries } = this.#layout;
     const { name } = (before ?? after)!;
     const bytes = this.#bytes;
@@ -268,7 +287,7 @@ export class Collection {
       entries.swap(after, before);
       this.#bytes = bytes;
     };
-    this.#note({ name, before, undo });
+    this.#note({ name, before, isReaffirmed, undo });
     entries.swap(before, after);
     this.#bytes += this.#layout.bytesInHead(after) - this.#layout.bytesInHead(before);
   }
@@ -276,6 +295,11 @@ export class Collection {
   /** How many changes there were: for `rollBack`. */
   get changes(): number {
     return this.#steps.length;
+  }
+
+  /** Whether more than `reaffirm` was done since there were so many changes. */
+  differsSince(changes: number): boolean {
+    return this.#steps.findLastIndex(({ isReaffirmed }) => isReaffirmed !== true) >= changes;
   }
 
   /** Names and values, bytes. */

@@ -8,7 +8,7 @@
  * ```
  */
 
-import { ByteReader, ByteWriter, readU32 } from '../base/bytes.ts';
+import { ByteReader, ByteWriter, equalBytes, readU32 } from '../base/bytes.ts';
 import { crc32 } from '../base/crc32.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
@@ -37,6 +37,35 @@ export function encodeContext(rowKey: RowKey, set: RowVersions): Uint8Array {
   writer.u8(register === undefined ? 0 : 1);
   if (register !== undefined) writeEvent(writer, register);
   writer.u32(crc32(writer.view()));
+  return writer.view();
+}
+
+/** No other counter gets so far. */
+const reaffirmingFrom = 2 ** 47;
+
+/**
+ * The mark of a write that changes nothing that a reader sees (`Collection.reaffirm`). It has an entry of its own in a vector, which is
+ * known by its counter: so the other entries still tell of the last change.
+ */
+export function reaffirmingOf({ time, logical, actor, counter }: WriteEvent): WriteEvent {
+  return { time, logical, actor: actor + (actor % 2 === 0 ? 1 : -1), counter: counter + reaffirmingFrom };
+}
+
+/** Whether two contexts of a key differ in no more than writes that reaffirm. An empty one has seen a change that is not written yet. */
+export function isSameChange(a: Uint8Array, b: Uint8Array): boolean {
+  return equalBytes(a, b) || (a.length > 0 && b.length > 0 && equalBytes(changesIn(a), changesIn(b)));
+}
+
+/** The events in a context, without those that reaffirm. @throws CodedError if it is cut short */
+function changesIn(context: Uint8Array): Uint8Array {
+  const reader = new ByteReader(context);
+  const writer = new ByteWriter(context.length);
+  reader.skip(5);
+  for (let left = reader.u16(); left > 0; left--) {
+    const event = readEvent(reader);
+    if (event.counter < reaffirmingFrom) writeEvent(writer, event);
+  }
+  if (reader.u8() === 1) writeEvent(writer, readEvent(reader));
   return writer.view();
 }
 

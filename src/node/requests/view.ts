@@ -30,6 +30,7 @@ import { type KeysView, KeyUnknown, type Versions, type WriteProgress } from '..
 import { areUpgraded, collectionsUnknown } from '../peers/protocol-5.ts';
 import { newestOf, type Pending } from '../shared/collections.ts';
 import { isTooFarAhead, type NodeContext } from '../shared/context.ts';
+import { isSafe } from '../shared/unsafe-updates.ts';
 import { pairError } from './pair-limit.ts';
 import { isSiblingsPolicy, shownRow, versionsShown, withDefaultExpiry } from './shown.ts';
 
@@ -245,7 +246,12 @@ export class ProgramView implements KeysView {
     const mark = (): WriterMark => ({ ...identity.hlc.next(this.wall), actor: identity.actor });
     collection.onLost = onLost;
     collection.mark = mark;
-    const { ttlMs = 0 } = this.#policyOf(key);
+    const policy = this.#policyOf(key);
+    // What is stamped after the time of expiry would begin another collection.
+    const stampedBy = this.wall + limits.clockOffsetMaxMs + limits.requestTimeoutMs;
+    const isEnding = collection.expireAt !== 0 && collection.expireAt <= stampedBy;
+    collection.mayReaffirm = !isEnding && !isSafe(policy, this.#context.n);
+    const { ttlMs = 0 } = policy;
     collection.expireAtNew = ttlMs === 0 ? 0 : this.wall + ttlMs;
     this.#opened ??= new Map();
     this.#opened.set(state, { collection, changes: collection.changes });
@@ -265,7 +271,8 @@ export class ProgramView implements KeysView {
   versions(key: ByteString): Versions {
     const state = this.#state(key);
     const written = this.#writtenOf(state);
-    if (written === undefined) return versionsShown(this.#context, state.rowKey, state.row);
+    if (written === undefined || written.collection?.differsSince(0) === false)
+      return versionsShown(this.#context, state.rowKey, state.row);
     const { context } = written;
     const body = this.get(key);
     return { versions: body === undefined ? [] : [{ ...body, time: this.wall }], context };

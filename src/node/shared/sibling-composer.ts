@@ -9,7 +9,7 @@
  * where it finds writes of itself that it has not made yet: somebody forged a context.
  *
  * A *guarded* change of a collection is held by another replica first (`guarded-flight.ts`). Its actor is drawn for this run too, and
- * is given up as soon as this node may lack one of its writes.
+ * is given up as soon as this node may lack one of its writes. With it goes the actor of changes that only reaffirm (`reaffirmingOf`).
  *
  * A stand-in does not know its earlier writes: its hint goes when it is handed over. It writes each time under a
  * name of its own, except where the hint that it made last is still there.
@@ -30,7 +30,7 @@ import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { Collection, Prune } from '../../rows/collection.ts';
-import { decodeContext, latestOf, VECTOR_ENTRIES_MAX } from '../../rows/context.ts';
+import { decodeContext, latestOf, reaffirmingOf, VECTOR_ENTRIES_MAX } from '../../rows/context.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Row, RowBody, Stamp, StampParts } from '../../rows/row.ts';
 import { compareRowStamps, compareStamps, encodeStamp, KIND_TOMBSTONE, rowStamp } from '../../rows/row.ts';
@@ -61,7 +61,7 @@ export interface ComposerContext {
 
 /** What programs made of a collection, and what they made it from. */
 export interface CollectionChange {
-  readonly collection: Pick<Collection, 'rowsOfChange'>;
+  readonly collection: Pick<Collection, 'rowsOfChange'> & Partial<Pick<Collection, 'differsSince'>>;
   /** The row of the head, and what it holds. */
   readonly row: Row | undefined;
   readonly seen: RowVersions;
@@ -176,9 +176,12 @@ export class SiblingComposer {
       own === row || (own !== undefined && row !== undefined && compareRowStamps(own, row) === 0);
     const held = isSame ? seen : versionsOfRow(own);
     const vector = isReplica && !isSame ? mergeVectors(held.vector, seen.vector) : held.vector;
-    const event = isGuarded
-      ? this.#asGuarded(context, vector, stamp)
-      : this.#eventOf(context, rowKey, isReplica, vector, stamp);
+    const isReaffirming = isReplica && collection.differsSince?.(0) === false;
+    const event =
+      (isReaffirming ? this.#asReaffirming(context, vector, stamp) : undefined) ??
+      (isGuarded
+        ? this.#asGuarded(context, vector, stamp)
+        : this.#eventOf(context, rowKey, isReplica, vector, stamp));
     const bases: Map<RowKey, Stamp> = new Map();
     const rows = collection.rowsOfChange(rowKey, seen, held, event, prune, bases);
     if (isReplica && own !== undefined) bases.set(rowKey, rowStamp(own));
@@ -201,6 +204,17 @@ export class SiblingComposer {
     if (isNews(vector, event)) return event;
     this.guardedMissed();
     return { ...event, actor: this.#guardedActor(context) };
+  }
+
+  /** Undefined where the vector has no room: then the write passes for a change. */
+  #asReaffirming(
+    context: ComposerContext,
+    vector: readonly WriteEvent[],
+    stamp: StampParts,
+  ): WriteEvent | undefined {
+    const event = reaffirmingOf({ ...stamp, actor: this.#guardedActor(context) });
+    const hasRoom = vector.length < guardedVectorMax || entryOf(vector, event.actor) !== undefined;
+    return hasRoom && isNews(vector, event) ? event : undefined;
   }
 
   #guardedActor({ topology: { epoch }, identity, replica: { rowsReplaced } }: ComposerContext): number {

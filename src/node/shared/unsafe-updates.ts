@@ -14,7 +14,7 @@ import type { UnsafeUpdatesStatus, UpdateFamily } from '../api/status.ts';
 import { prefixOf } from './sibling-watch.ts';
 
 /** Whether updates of such keys are linearizable, in a cluster whose lists of owners are so long. */
-function isSafe(policy: Policy, n: number): boolean {
+export function isSafe(policy: Policy, n: number): boolean {
   return n < 2 || (isLinearizable(policy, n) && policy.conflicts !== 'siblings');
 }
 

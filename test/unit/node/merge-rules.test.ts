@@ -69,13 +69,10 @@ const ofCollections: readonly Rule[] = [
     reads: members('a b c x'),
   },
   {
-    line: [
-      '`SREM k a`',
-      '`SADD k a`',
-      '`a` is gone: to add a member that is there answers 0 and writes nothing',
-    ],
+    line: ['`SREM k a`', '`SADD k a`', '`a` is there, though `SADD` answered 0'],
     given: set,
-    reads: members('b c'),
+    reads: members('a b c'),
+    next: ['SREM k a', members('b c')],
   },
   {
     line: ['`HSET k x 1`', '`HSET k y 2`', 'both are there'],
@@ -93,6 +90,11 @@ const ofCollections: readonly Rule[] = [
     line: ['`HDEL k a`', '`HSET k a 2`', '`a` is there, with 2'],
     given: hash,
     reads: fields('a 2 b 1 c 1'),
+  },
+  {
+    line: ['`HDEL k a`', '`HSET k a 1`, the value that it has', '`a` is there'],
+    given: hash,
+    reads: fields('a 1 b 1 c 1'),
   },
   {
     line: ['`HINCRBY k a 2`', '`HINCRBY k a 3`', 'the later result; **the other increment is lost**'],
@@ -126,6 +128,20 @@ const ofCollections: readonly Rule[] = [
     line: ['`ZREM k a`', '`ZADD k 5 a`', '`a` is there, with 5'],
     given: sorted,
     reads: scores('b 2 c 3 a 5'),
+  },
+  {
+    line: ['`ZREM k a`', '`ZADD k 1 a`, the score that it has', '`a` is there'],
+    given: sorted,
+    reads: scores('a 1 b 2 c 3'),
+  },
+  {
+    line: [
+      '`ZREM k a`',
+      '`ZADD k NX 1 a`',
+      '`a` is gone: a command whose condition is not met writes nothing',
+    ],
+    given: sorted,
+    reads: scores('b 2 c 3'),
   },
   {
     line: ['`ZREM k a`', '`ZINCRBY k 5 a`', '`a` is there, with its old score and 5 more'],
@@ -227,6 +243,11 @@ const ofCollections: readonly Rule[] = [
     line: ['`DEL k`', '`SADD k x`', '`x` alone'],
     given: set,
     reads: members('x'),
+  },
+  {
+    line: ['`DEL k`', '`SADD k a`', '`a` alone'],
+    given: set,
+    reads: members('a'),
   },
   {
     line: [
