@@ -1,6 +1,7 @@
 /**
  * Times of expiry of single fields of a hash (Redis 7.4). A field whose time has come is not there any more; that is told by the clock of
- * whoever answers.
+ * whoever answers. To give a field another time is to write it again, with its origin: so it does not win over a value that is written
+ * elsewhere meanwhile.
  */
 
 import { type ByteString, byteString } from '../base/bytes.ts';
@@ -52,7 +53,7 @@ function hexpire({ args, command, data }: Call, hash: Collection, unit: ExpireUn
       hash.delete(field);
       return 2;
     }
-    hash.set(field, current.value, at);
+    hash.set(field, current.value, at, current.origin);
     return 1;
   });
 }
@@ -62,7 +63,7 @@ function hpersist({ args }: Call, hash: Collection): RespValue {
     const current = hash.get(field);
     if (current === undefined) return noField;
     if (current.expireAt === 0) return noExpiry;
-    hash.set(field, current.value);
+    hash.set(field, current.value, 0, current.origin);
     return 1;
   });
 }

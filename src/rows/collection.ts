@@ -13,6 +13,7 @@ import { unreachable } from '../base/assert.ts';
 import { type ByteString, bytesOf } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { Ordered } from '../base/ordered.ts';
+import type { HlcReading } from '../causality/hlc.ts';
 import {
   changeIn,
   covers,
@@ -205,9 +206,10 @@ export class Collection {
 
   /**
    * A key that is not there becomes a collection of the kind that `kindNew` says.
+   * @param origin of the value that was there, where only its time of expiry is another one
    * @throws CodedError `pair-too-large`
    */
-  set(name: ByteString, value: Uint8Array, expireAt = 0): void {
+  set(name: ByteString, value: Uint8Array, expireAt = 0, origin?: HlcReading): void {
     if (name.length > nameBytesMax) {
       const message = `a field, member or position of ${name.length} bytes, and the limit is ${nameBytesMax}; nothing was written`;
       throw new CodedError('pair-too-large', 'fail', message);
@@ -218,7 +220,7 @@ export class Collection {
       this.#layout.entries.forgetOrders();
     }
     const before = this.#layout.entries.get(name);
-    const after: Entry = { name, value: { value, expireAt }, part: undefined };
+    const after: Entry = { name, value: { value, expireAt, origin }, part: undefined };
     const bytes = bytesOfEntry(after);
     const isOneRow = this.#layout.parts === undefined && !this.mayPart;
     const total = isOneRow ? this.#bytes + bytes - this.#layout.bytesInHead(before) : bytes;
@@ -435,12 +437,13 @@ export class Collection {
   }
 
   #sibling({ name, value }: Entry, event: WriteEvent): Sibling<Version> {
-    const { value: bytes, expireAt } = value as NamedValue;
-    return this.#said(letterOf(this.#kind) + name, bytes, event, expireAt);
+    const { value: bytes, expireAt, origin } = value as NamedValue;
+    const kind = this.#kind;
+    return { event, name: letterOf(kind) + name, value: { kind, expireAt, value: bytes, origin } };
   }
 
-  #said(name: ByteString, value: Uint8Array, event: WriteEvent, expireAt = 0): Sibling<Version> {
-    return { event, name, value: { kind: this.#kind, expireAt, value } };
+  #said(name: ByteString, value: Uint8Array, event: WriteEvent): Sibling<Version> {
+    return { event, name, value: { kind: this.#kind, expireAt: 0, value, origin: undefined } };
   }
 
   /** What the head says of its series, where it is news. */

@@ -5,13 +5,13 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
-import { compareEvents, type Sibling, type WriteEvent } from '../causality/version-set.ts';
+import type { Sibling } from '../causality/version-set.ts';
 import { Entries, EntrySorter, scoreOfValue, valueOfScore } from './entries.ts';
 import { KIND_SET, KIND_SORTED_SET, letterOf } from './names.ts';
 import { type Entry, type NamedValue, Part, seriesOf } from './part.ts';
 import { bytesOfEntry, type PartLimits, Parts, type SeriesDigests } from './parts.ts';
 import { compareRowStamp, type Row, rowStamp, STAMP_NONE, type Stamp } from './row.ts';
-import { findInRow, type RowVersions, type Version, versionsOfRow } from './siblings.ts';
+import { compareNamed, findInRow, type RowVersions, type Version, versionsOfRow } from './siblings.ts';
 
 const noValue: NamedValue = { value: new Uint8Array(0), expireAt: 0 };
 
@@ -30,7 +30,7 @@ function readNamed(part: Part, row: Row, name: ByteString): Sibling<Version> | u
     const values = new Map<ByteString, Sibling<Version>>();
     for (const sibling of versionsOfRow(row).siblings) {
       const other = values.get(sibling.name!);
-      if (other === undefined || compareEvents(sibling.event, other.event) > 0) {
+      if (other === undefined || compareNamed(sibling, other) > 0) {
         values.set(sibling.name!, sibling);
       }
     }
@@ -217,15 +217,15 @@ export class Layout {
   /** Of entries of one name that lie in several rows the one that was written last. */
   #newest(entries: readonly Entry[]): Entry | undefined {
     let newest: Entry | undefined;
-    let event: WriteEvent | undefined;
+    let shown: Sibling<Version> | undefined;
     for (const entry of entries) {
       const row = this.rowOf(entry.part!.element);
       const found = row === undefined ? undefined : findInRow(row, letterOf(this.kind) + entry.name);
       // A row that has changed, and is laid on in a moment, may not hold it any more.
-      const isNewer = found !== undefined && (event === undefined || compareEvents(found.event, event) > 0);
+      const isNewer = found !== undefined && (shown === undefined || compareNamed(found, shown) > 0);
       if (newest !== undefined && !isNewer) continue;
       newest = entry;
-      event = found?.event;
+      shown = found;
     }
     return newest;
   }
@@ -247,15 +247,16 @@ export class Layout {
 function entriesOf(siblings: readonly Sibling<Version>[], kind: number, part: Part): Entry[] {
   const letter = kind === 0 ? '' : letterOf(kind);
   const entries: Entry[] = [];
-  let shown: WriteEvent | undefined;
-  for (const { event, name = '', value } of siblings) {
+  let shown: Sibling<Version> | undefined;
+  for (const sibling of siblings) {
+    const { name = '', value } = sibling;
     if (name[0] !== letter) continue;
     const own = name.slice(1);
     const isAnother = own !== entries.at(-1)?.name;
-    if (!isAnother && compareEvents(event, shown!) < 0) continue;
+    if (!isAnother && compareNamed(sibling, shown!) < 0) continue;
     if (!isAnother) entries.pop();
     entries.push({ name: own, value, part });
-    shown = event;
+    shown = sibling;
   }
   return entries;
 }

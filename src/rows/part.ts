@@ -2,12 +2,15 @@
 
 import { type ByteString, byteString } from '../base/bytes.ts';
 import { murmur3 } from '../base/murmur3.ts';
+import type { HlcReading } from '../causality/hlc.ts';
 import { isTombstone, type Row, rowStamp, STAMP_NONE, type Stamp } from './row.ts';
 
 export interface NamedValue {
   readonly value: Uint8Array;
   /** Of this value alone, wall milliseconds; 0 never. */
   readonly expireAt: number;
+  /** When these bytes were written: a write that only gives them another time of expiry keeps that. Left out: by the write to come. */
+  readonly origin?: HlcReading | undefined;
 }
 
 export interface Entry {

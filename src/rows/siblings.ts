@@ -21,6 +21,8 @@
  *         name (u16 length, bytes), value (u32 length, bytes)
  * ```
  *
+ * Where the first bit of the place is set, the last 8 of these bytes are the value's origin: time u48, logical u16.
+ *
  * A set in which a last-write-wins write is later by the clock than all others is that write's own row again
  * (all others are dead by it): `last-write-wins` and its short cuts need not know that there are siblings.
  */
@@ -28,6 +30,7 @@
 import { ByteReader, type ByteString, ByteWriter, readU48, writeU32, writeU48 } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3Thrice } from '../base/murmur3.ts';
+import type { HlcReading } from '../causality/hlc.ts';
 import type { Register, Sibling, VersionSet, WriteEvent } from '../causality/version-set.ts';
 import { compareEvents, compareSiblings, emptySet, withoutDead } from '../causality/version-set.ts';
 import type { RowKey } from './key.ts';
@@ -57,6 +60,8 @@ export interface Version {
   readonly kind: number;
   readonly value: Uint8Array;
   readonly expireAt: number;
+  /** See `NamedValue.origin`. */
+  readonly origin?: HlcReading | undefined;
 }
 
 export type RowVersions = VersionSet<Version>;
@@ -67,6 +72,9 @@ const bodyNone: Uint8Array = new Uint8Array(0);
 const eventBytes = 20;
 /** What stands before the name of a value. */
 const namedHeadBytes = 22;
+/** In the place of an actor: the value ends with its origin. */
+export const ORIGIN_BIT = 0x8000;
+export const ORIGIN_BYTES = 8;
 
 /**
  * A row of siblings that a write makes has at most so many bytes. Merging adds up what nodes that did not hear of each
@@ -164,7 +172,8 @@ function readNamed(
   vector: readonly WriteEvent[],
   before: WriteEvent | undefined,
 ): Sibling<Version> {
-  const actor = vector[reader.u16()]?.actor;
+  const place = reader.u16();
+  const actor = vector[place & ~ORIGIN_BIT]?.actor;
   if (actor === undefined) throw new CodedError('corrupt', 'none', 'a value of an unknown actor');
   const counter = reader.u48();
   const time = reader.u48();
@@ -173,19 +182,40 @@ function readNamed(
   const event = isSame ? before : { actor, counter, time, logical };
   const expireAt = reader.u48();
   const name = reader.text();
-  const length = reader.u32();
+  return { event, name, value: readNamedVersion(reader, place, event, name, expireAt) };
+}
+
+/** What follows the name of a value. */
+function readNamedVersion(
+  reader: ByteReader,
+  place: number,
+  event: WriteEvent,
+  name: ByteString,
+  expireAt: number,
+): Version {
+  const hasOrigin = (place & ORIGIN_BIT) !== 0;
+  const length = reader.u32() - (hasOrigin ? ORIGIN_BYTES : 0);
+  if (length < 0) throw new CodedError('corrupt', 'none', 'a value without its origin');
   const value = length === 0 ? bodyNone : reader.raw(length);
-  return { event, name, value: { kind: kindOfName(name), expireAt, value } };
+  const origin = hasOrigin ? { time: reader.u48(), logical: reader.u16() } : event;
+  return { kind: kindOfName(name), expireAt, value, origin };
+}
+
+/** Of values of one name that were written at once the greatest is shown: by when their bytes were written, then by their own writes. */
+export function compareNamed(a: Sibling<Version>, b: Sibling<Version>): number {
+  const one = a.value.origin ?? a.event;
+  const other = b.value.origin ?? b.event;
+  return one.time - other.time || one.logical - other.logical || compareEvents(a.event, b.event);
 }
 
 /**
- * The value of a name in a row of named values, without a look at the others; of several that were written at once the last by the
- * clock. Undefined if there is none.
+ * The value of a name in a row of named values, without a look at the others; of several that were written at once the one that is
+ * shown. Undefined if there is none.
  */
 export function findInRow(row: Row, name: ByteString): Sibling<Version> | undefined {
   const reader = new ByteReader(rowValue(row));
   const newer = (sibling: Sibling<Version>, other: Sibling<Version> | undefined): Sibling<Version> =>
-    other === undefined || compareEvents(sibling.event, other.event) > 0 ? sibling : other;
+    other === undefined || compareNamed(sibling, other) > 0 ? sibling : other;
   let found: Sibling<Version> | undefined;
   if (reader.u8() !== formatVersionNamed) return undefined;
   const vectorAt = reader.offset + 2;
@@ -203,14 +233,15 @@ export function findInRow(row: Row, name: ByteString): Sibling<Version> | undefi
       reader.skip(reader.u32());
       continue;
     }
-    const value = reader.blob();
-    const end = reader.offset;
+    const valueAt = reader.offset;
     reader.offset = offset;
-    const actor = readU48(reader.bytes, vectorAt + reader.u16() * eventBytes);
+    const place = reader.u16();
+    const actor = readU48(reader.bytes, vectorAt + (place & ~ORIGIN_BIT) * eventBytes);
     const counter = reader.u48();
     const event = { actor, counter, time: reader.u48(), logical: reader.u16() };
-    found = newer({ event, name, value: { kind: kindOfName(name), expireAt: reader.u48(), value } }, found);
-    reader.offset = end;
+    const expireAt = reader.u48();
+    reader.offset = valueAt;
+    found = newer({ event, name, value: readNamedVersion(reader, place, event, name, expireAt) }, found);
   }
   return found;
 }
@@ -233,7 +264,7 @@ function seeWrites(row: Row, see: SeeWrite): boolean {
   const reader = namedValuesOf(row);
   if (reader === undefined) return false;
   for (let left = reader.u32(); left > 0; left--) {
-    see(reader.u16(), reader.u48(), reader.u48(), reader.u16());
+    see(reader.u16() & ~ORIGIN_BIT, reader.u48(), reader.u48(), reader.u16());
     reader.skip(namedHeadBytes - 16);
     reader.skip(reader.u16());
     reader.skip(reader.u32());
@@ -342,7 +373,9 @@ function writeNamed(payload: ByteWriter, causal: ByteWriter, { vector, siblings 
     const from = at;
     const { actor, counter, time, logical } = event;
     if (vector[place]?.actor !== actor) place = vector.findIndex((entry) => entry.actor === actor);
-    writeU16(bytes, at, place);
+    const { origin = event } = value;
+    const hasOrigin = origin.time !== time || origin.logical !== logical;
+    writeU16(bytes, at, hasOrigin ? place | ORIGIN_BIT : place);
     writeU48(bytes, at + 2, counter);
     writeU48(bytes, at + 8, time);
     writeU16(bytes, at + 14, logical);
@@ -351,10 +384,14 @@ function writeNamed(payload: ByteWriter, causal: ByteWriter, { vector, siblings 
     at += namedHeadBytes + 2;
     for (let i = 0; i < name.length; i++) bytes[at++] = name.charCodeAt(i);
     for (let i = from; i < at; i++) causal.bytes[causal.length++] = bytes[i]!;
-    writeU32(bytes, at, value.value.length);
+    writeU32(bytes, at, value.value.length + (hasOrigin ? ORIGIN_BYTES : 0));
     at += 4;
     if (value.value.length > 0) bytes.set(value.value, at);
     at += value.value.length;
+    if (!hasOrigin) continue;
+    writeU48(bytes, at, origin.time);
+    writeU16(bytes, at + 6, origin.logical);
+    at += ORIGIN_BYTES;
   }
   payload.length = at;
 }
@@ -378,7 +415,7 @@ function newestOf({ siblings, register }: RowVersions): Sibling<Version> | undef
 /** Room for the value of the row, so that large values are copied once. */
 function payloadBytes({ vector, register, siblings }: RowVersions): number {
   let bytes = 64 + vector.length * 20 + (register?.value?.value.length ?? 0);
-  for (const { value, name = '' } of siblings) bytes += 31 + name.length + value.value.length;
+  for (const { value, name = '' } of siblings) bytes += 36 + name.length + value.value.length;
   return bytes;
 }
 

@@ -9,7 +9,7 @@ import type { ByteString } from '../base/bytes.ts';
 import { Collection, type NamedValue } from './collection.ts';
 import { EXPIRY_NAME, expiryOf, isCollectionKind, letterOf } from './names.ts';
 import { type Row, rowKind, type Stamp, stampTime } from './row.ts';
-import { namedValuesOf, versionsOfRow } from './siblings.ts';
+import { namedValuesOf, ORIGIN_BIT, ORIGIN_BYTES, versionsOfRow } from './siblings.ts';
 
 export type Values = Pick<Collection, 'kind' | 'isClosed' | 'size' | 'get' | 'pairs'>;
 
@@ -35,7 +35,8 @@ function placesIn(row: Row, wall: number, flushedAt: number): number[] | undefin
   let lastName = 0;
   let lastLength = -1;
   for (let left = reader.u32(); left > 0; left--) {
-    reader.skip(8); // actor and counter
+    const originBytes = (reader.u16() & ORIGIN_BIT) === 0 ? 0 : ORIGIN_BYTES;
+    reader.skip(6); // counter
     const time = reader.u48();
     reader.skip(2); // logical
     const expireAt = reader.u48();
@@ -47,8 +48,10 @@ function placesIn(row: Row, wall: number, flushedAt: number): number[] | undefin
     lastName = name;
     lastLength = length;
     if (row[name] === letter) {
-      reader.skip(reader.u32());
-      places.push(name + 1, name + length, reader.offset, expireAt);
+      const bytes = reader.u32();
+      if (bytes < originBytes) return undefined;
+      reader.skip(bytes);
+      places.push(name + 1, name + length, reader.offset - originBytes, expireAt);
     } else if (length === 1 && row[name] === EXPIRY_NAME.charCodeAt(0)) {
       const whole = expiryOf(reader.blob());
       if (whole.begunAt !== 0 || hasCome(whole.expireAt, wall)) return undefined;

@@ -45,6 +45,9 @@ function changed(prng: Prng, row: Row | undefined, actor: number, time: number):
     if (prng.chance(0.2)) collection.delete(prng.pick(names));
     else collection.set(prng.pick(names), value, prng.chance(0.1) ? time + prng.below(8) : 0);
   }
+  const name = prng.pick(names);
+  const kept = prng.chance(0.3) ? collection.get(name) : undefined;
+  if (kept !== undefined) collection.set(name, kept.value, prng.pick([0, time + 8]), kept.origin);
   if (collection.isCollection && prng.chance(0.15))
     collection.expireAt = prng.pick([0, time + 3, time + 1000]);
   return collection.rowsOfChange(rowKey, set, set, event).get(rowKey)!;

@@ -103,14 +103,26 @@ const ofCollections: readonly Rule[] = [
     readsIfOneIsLater: fields('a 3 b 1 c 1'),
   },
   {
-    line: [
-      '`HEXPIRE k 100 FIELDS 1 a`',
-      '`HSET k a 2`',
-      'the later one: `HEXPIRE` writes the value that it saw again, so **an earlier `HSET` is lost**',
-    ],
+    line: ['`HEXPIRE k 100 FIELDS 1 a`', '`HSET k a 2`', '`a` has 2, and does not expire'],
     given: hash,
     reads: { ...fields('a 2 b 1 c 1'), 'HTTL k FIELDS 1 a': '-1' },
-    readsIfOneIsLater: { ...fields('a 1 b 1 c 1'), 'HTTL k FIELDS 1 a': /^[89]\d$/ },
+    next: ['HDEL k a', fields('b 1 c 1')],
+  },
+  {
+    line: ['`HPERSIST k FIELDS 1 a`', '`HSET k a 2`', '`a` has 2'],
+    given: [...hash, 'HEXPIRE k 100 FIELDS 1 a'],
+    reads: fields('a 2 b 1 c 1'),
+  },
+  {
+    line: ['`HSET k a 2`, `HEXPIRE k 100 FIELDS 1 a`', '`HSET k a 3`', 'the later value, with its time'],
+    given: hash,
+    reads: { ...fields('a 3 b 1 c 1'), 'HTTL k FIELDS 1 a': '-1' },
+    readsIfOneIsLater: { ...fields('a 2 b 1 c 1'), 'HTTL k FIELDS 1 a': /^[89]\d$/ },
+  },
+  {
+    line: ['`HEXPIRE k 100 FIELDS 1 a`', '`HDEL k a`', '**`a` is there** until that time'],
+    given: hash,
+    reads: { ...fields('a 1 b 1 c 1'), 'HTTL k FIELDS 1 a': /^[89]\d$/ },
   },
   {
     line: ['`ZADD k 4 x`', '`ZADD k 5 y`', 'both are there'],
