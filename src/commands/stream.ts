@@ -162,7 +162,7 @@ function greater(a: StreamId, b: StreamId): StreamId {
   return a > b ? a : b;
 }
 
-/** Of the name of an entry; empty where a client said the id. */
+/** Of the name of an entry; empty for one that was restored from a dump. */
 function writerOf(name: ByteString): ByteString {
   return name.slice(1 + idBytes);
 }
@@ -280,7 +280,7 @@ export class Stream {
     return fields;
   }
 
-  /** @param isOwn the id was made here, so that another node may make the same one */
+  /** @param isOwn it is new, and another node may add one with the same id; else it is a copy, of which one is enough */
   add(id: StreamId, fields: readonly Uint8Array[], isOwn: boolean): void {
     const writer = isOwn ? this.#ownWriter() : '';
     const facts = this.#factsAt(`m${writer}`);
@@ -423,9 +423,12 @@ export class Stream {
       const entries = found.filter(({ name, id }) => id > givenOf(writerOf(name))).slice(0, countMax);
       if (entries.length < countMax && found.length === most) continue;
       // Where there is no more, those that are not there are passed.
-      if (entries.length < countMax) return { entries, byWriter: next };
-      const reached = new Map(byWriter);
-      for (const { name, id } of entries) reached.set(writerOf(name), id);
+      const reached = entries.length < countMax ? next : new Map(byWriter);
+      // Writers from before an XSETID are known by their entries alone.
+      for (const { name, id } of entries) {
+        const writer = writerOf(name);
+        reached.set(writer, greater(id, reached.get(writer) ?? id));
+      }
       return { entries, byWriter: reached };
     }
   }

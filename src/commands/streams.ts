@@ -141,19 +141,19 @@ function trimmed(stream: Stream, { maxLength, minId, limit }: Trim): number {
 }
 
 /** The id of a new entry. */
-function nextId(stream: Stream, given: string, wall: number): { id: StreamId; isOwn: boolean } {
+function nextId(stream: Stream, given: string, wall: number): StreamId {
   const { lastId } = stream.facts;
   if (lastId === ID_MAX) refuse(errorExhausted);
   const after = idAfter(lastId)!;
   if (given === '*') {
     const now = idOf(BigInt(wall), 0n);
-    return { id: now > lastId ? now : after, isOwn: true };
+    return now > lastId ? now : after;
   }
-  const isOwn = given.endsWith('-*');
-  let id = parseId(isOwn ? given.slice(0, -2) : given)!;
-  if (isOwn && id.slice(0, 8) === lastId.slice(0, 8)) id = after;
+  const isOpenEnded = given.endsWith('-*');
+  let id = parseId(isOpenEnded ? given.slice(0, -2) : given)!;
+  if (isOpenEnded && id.slice(0, 8) === lastId.slice(0, 8)) id = after;
   if (id <= lastId || id.slice(0, 8) < lastId.slice(0, 8)) refuse(errorSmallId);
-  return { id, isOwn };
+  return id;
 }
 
 function xadd({ args, data }: Call, values: Collection): RespValue {
@@ -164,8 +164,8 @@ function xadd({ args, data }: Call, values: Collection): RespValue {
   if (parseId(given) === ID_MIN) refuse(errorZeroId);
   const stream = streamToWrite(values);
   if (isOnly && !stream.exists) return null;
-  const { id, isOwn } = nextId(stream, given, data.wall());
-  stream.add(id, fields, isOwn);
+  const id = nextId(stream, given, data.wall());
+  stream.add(id, fields, true);
   if (trim !== undefined) trimmed(stream, trim);
   return idReply(id);
 }

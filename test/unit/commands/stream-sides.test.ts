@@ -68,6 +68,14 @@ class Side {
     });
   }
 
+  /** As XSETID with the id that is the last one anyway. */
+  setId(): void {
+    this.#change((stream) => {
+      const { facts } = stream;
+      stream.facts = facts;
+    });
+  }
+
   remove(time: number): void {
     this.#change((stream) => {
       const id = idOf(BigInt(time), 0n);
@@ -103,6 +111,18 @@ class Side {
     other.row = this.row;
   }
 }
+
+describe('a stream whose last id was set', () => {
+  it('gives its group once what was added before', () => {
+    const side = new Side(1);
+    side.add(10);
+    side.begin();
+    side.setId();
+    assert.deepEqual(side.read(9), [10]);
+    side.add(20);
+    assert.deepEqual(side.read(9), [20]);
+  });
+});
 
 describe('a stream that two sides changed', () => {
   it('gives its group what the other side added, also where that has lower ids', () => {

@@ -212,14 +212,9 @@ const ofCollections: readonly Rule[] = [
     reads: { 'XRANGE k 4 +': /^7-0 F (?:x 7-0 F y|y 7-0 F x)$/, 'XLEN k': '5' },
   },
   {
-    line: [
-      '`XADD k 7-0 F x`',
-      '`XADD k 7-0 F y`',
-      'an id that the client gives names one entry: the later one; **the other is lost**',
-    ],
+    line: ['`XADD k 7-0 F x`', '`XADD k 7-0 F y`', 'both are there, with one id'],
     given: stream,
-    reads: { 'XRANGE k 4 +': '7-0 F y', 'XLEN k': '4' },
-    readsIfOneIsLater: { 'XRANGE k 4 +': '7-0 F x', 'XLEN k': '4' },
+    reads: { 'XRANGE k 4 +': /^7-0 F (?:x 7-0 F y|y 7-0 F x)$/, 'XLEN k': '5' },
   },
   {
     line: [
@@ -235,11 +230,11 @@ const ofCollections: readonly Rule[] = [
     line: [
       '`XADD k 9-0 F x`, `XREADGROUP GROUP G C1 STREAMS k >`',
       '`XADD k 7-0 F y`',
-      'both are there, but with ids of the client **the group is not given `y`**',
+      'the same with ids of the client',
     ],
     given: group,
     reads: { 'XRANGE k 4 +': '7-0 F y 9-0 F x' },
-    next: ['XREADGROUP GROUP G C2 STREAMS k >', { 'XPENDING k G': '1 9-0 9-0 C1 1' }],
+    next: ['XREADGROUP GROUP G C2 STREAMS k >', { 'XPENDING k G': '2 7-0 9-0 C1 1 C2 1' }],
   },
   {
     line: [
