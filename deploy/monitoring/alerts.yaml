@@ -83,6 +83,11 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: The disk of {{ $labels.instance }} gives back other bytes than were written
+      - alert: DureTypeConflicts
+        expr: increase(dure_type_conflicts_total[15m]) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "Keys were written as two types at once, and one of them goes: the log of {{ $labels.instance }} says how they begin"
       - alert: DurePoliciesDiffer
         expr: stddev(dure_policy_fingerprint) > 0
         for: 1m

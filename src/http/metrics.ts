@@ -87,6 +87,7 @@ const nodeCounters: readonly Read<NodeFigures>[] = [
   ['dure_frames_late_total', 'Frames of peers that came twice or behind later ones', (f) => f.framesLate],
   ['dure_rows_damaged_total', 'Stored rows that failed their check', (f) => f.rowsDamaged],
   ['dure_rows_refused_clock_total', 'Rows refused for a stamp too far ahead', (f) => f.rowsRefusedClock],
+  ['dure_type_conflicts_total', 'Keys found to be written as two types at once', (f) => f.typeConflicts],
   ['dure_frames_sent_total', 'Frames sent to peers', (f) => f.framesSent],
   ['dure_messages_sent_total', 'Messages sent to peers', (f) => f.messagesSent],
   [

@@ -22,6 +22,7 @@ import { PeerRecords } from './shared/peer-records.ts';
 import { ScriptBook } from './shared/script-book.ts';
 import { SiblingComposer } from './shared/sibling-composer.ts';
 import { Throttle } from './shared/throttle.ts';
+import { TypeWatch } from './shared/type-watch.ts';
 import { UnsafeUpdates } from './shared/unsafe-updates.ts';
 
 /** What a context is made from. */
@@ -43,13 +44,14 @@ export interface ContextParts {
 type ReplicaParts = Required<Pick<ReplicaOptions, 'watcher' | 'rowDamaged'>> & {
   readonly topology: Topology;
   readonly identity: Identity;
+  readonly tally: NodeCounters;
 };
 
 /** What a node holds. It tells of damaged rows and of commits. */
 export function makeReplica(options: NodeOptions, ports: NodePorts, parts: ReplicaParts): Replica {
   const { durability } = options;
   const { storage, log, turn } = ports;
-  const { topology, identity, watcher, rowDamaged } = parts;
+  const { topology, identity, tally, watcher, rowDamaged } = parts;
   return new Replica({
     watcher,
     storage,
@@ -59,6 +61,7 @@ export function makeReplica(options: NodeOptions, ports: NodePorts, parts: Repli
     noteOfCommit: () => identity.clockNote(),
     committed: () => identity.committed(),
     rowDamaged,
+    types: new TypeWatch(ports, options.limits, tally),
     partitionCount: topology.partitionCount,
   });
 }

@@ -139,6 +139,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#replica = makeReplica(options, ports, {
       topology,
       identity: this.#identity,
+      tally: this.#tally,
       watcher: {
         rowChanged: (rowKey, isDeleted) => {
           marks.rowChanged(rowKey, isDeleted);

@@ -24,6 +24,14 @@ export interface RowWatcher {
   partChanged?(rowKey: RowKey, isLost: boolean): void;
 }
 
+/** Told where rows meet that may be of two types. */
+export interface TypeWatcher {
+  /** Whether a row was under way for longer than the request that wrote it. */
+  isLate(row: Row): boolean;
+  /** @param held of what was there; only its header, where `merged` is no row of siblings */
+  merged(rowKey: RowKey, held: Row, row: Row, merged: Row, flushedUpTo: Stamp): void;
+}
+
 /** Told what this replica holds: the effective stamp, and the row unless the flush stamp is what answers. */
 export interface ReadWaiter {
   local(error: CodedError | undefined, stamp: Stamp, row: Row | undefined): void;
@@ -43,6 +51,7 @@ export interface ReplicaOptions {
   readonly rowDamaged?: (rowKey: RowKey) => unknown;
   /** Told of every row that changes in storage. */
   readonly watcher?: RowWatcher;
+  readonly types?: TypeWatcher;
   /** Partitions of the ring, for horizons; 1024 if left out. */
   readonly partitionCount?: number;
 }

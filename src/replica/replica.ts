@@ -299,6 +299,7 @@ export class Replica {
     const isNews = this.#marks.raise(rowKeySlot(rowKey), row);
     // A last-write-wins row above its slot's mark is later than all that may be there, siblings too.
     if (isNews && !isSiblingsRow(row)) {
+      if (this.#options.types?.isLate(row)) this.#tellTypes(rowKey, this.#headerHeld(rowKey), row, row);
       this.#lay(rowKey, row, waiter);
       return;
     }
@@ -325,12 +326,25 @@ export class Replica {
     }
     const isOver = mayLayOver && old !== undefined && compareRowStamp(old, base) === 0;
     const merged = isOver ? row : this.#mergedNews(rowKey, old, row, source);
+    if (!isOver) this.#tellTypes(rowKey, old, row, merged);
     if (merged === old) {
       const writeBatch = this.#batchOf(rowKey);
       if (writeBatch === undefined) waiter?.stored(undefined);
       else this.#await(writeBatch, waiter);
     } else if (old !== undefined && compareRowStamps(old, merged) === 0) this.#lay(rowKey, merged, waiter);
     else this.#layIfTaken(rowKey, row, merged, waiter, source);
+  }
+
+  #tellTypes(rowKey: RowKey, held: Row | undefined, row: Row, merged: Row): void {
+    if (held !== undefined) this.#options.types?.merged(rowKey, held, row, merged, this.flushes.of(rowKey));
+  }
+
+  /** At least the header of what is held, unchecked. */
+  #headerHeld(rowKey: RowKey): Row | undefined {
+    const { storage } = this.#options;
+    const peek = storage.head === undefined ? peekStored : peekHead;
+    const held = this.#batchOf(rowKey)?.rows.get(rowKey) ?? peek(storage, rowKey);
+    return held !== undefined && held.length >= ROW_HEADER_BYTES ? held : undefined;
   }
 
   /** Lays what a row that came makes of what is held, unless the row is too old to change anything. */

@@ -538,6 +538,8 @@ export interface LiveSet {
   readonly newest: WriteEvent | undefined;
   /** Those of that kind, in the order of siblings. */
   readonly siblings: readonly Sibling<Version>[];
+  /** There are living values of another kind. */
+  readonly hasHidden: boolean;
 }
 
 interface LifetimeNow {
@@ -598,12 +600,14 @@ export function liveSet({ siblings, register }: RowVersions, wall: number, flush
   }
   const kind = newest === undefined ? 0 : kindOfName(newest.name);
   const isOfKind = ({ name }: Sibling<Version>): boolean => kindOfName(name) === kind;
+  const hasHidden = !living.every(isOfKind);
   return {
     kind,
     expireAt: isOver ? 0 : said.expireAt,
     begunAt,
     newest: newest?.event,
-    siblings: living.every(isOfKind) ? living : living.filter(isOfKind),
+    siblings: hasHidden ? living.filter(isOfKind) : living,
+    hasHidden,
   };
 }
 

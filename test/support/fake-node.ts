@@ -538,6 +538,7 @@ export class FakeNode implements NodeApi {
       repairTimeMs: 0,
       rowsDamaged: 0,
       rowsRefusedClock: 0,
+      typeConflicts: 0,
       requestsInFlight: 0,
       writesUnsettled: 0,
       framesSent: 0,

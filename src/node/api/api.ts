@@ -298,6 +298,8 @@ export interface NodeFigures extends HintFigures, RepairFigures {
   readonly framesLate: number;
   readonly rowsDamaged: number;
   readonly rowsRefusedClock: number;
+  /** Times this replica found that a key was written as two types at once. */
+  readonly typeConflicts: number;
   /** Times a stand-in was asked to keep a row for a replica that did not take it. */
   readonly standIns: number;
   /** Writes under policy `siblings`; reads and updates that met several; writes refused because of too many. */

@@ -18,6 +18,7 @@ export class NodeCounters {
   framesDamaged = 0;
   framesLate = 0;
   rowsRefusedClock = 0;
+  typeConflicts = 0;
   standIns = 0;
   siblingWrites = 0;
   siblingsMet = 0;

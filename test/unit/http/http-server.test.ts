@@ -51,6 +51,7 @@ const figures: NodeFigures = {
   repairTimeMs: 0,
   rowsDamaged: 113,
   rowsRefusedClock: 114,
+  typeConflicts: 0,
   requestsInFlight: 115,
   writesUnsettled: 123,
   framesSent: 116,

@@ -24,6 +24,8 @@ interface Rule {
   readonly bothHear?: RegExp;
   /** So long the other side waits; it is then always the later one. */
   readonly pauseMs?: number;
+  /** Operators hear of a conflict of types; of the other lines they hear nothing. */
+  readonly isAlarm?: boolean;
   /** At every node. */
   readonly reads: Answers;
   /** In place of that if the first side was the later one. */
@@ -260,8 +262,9 @@ const ofCollections: readonly Rule[] = [
     line: [
       '`SET k 1`',
       '`SADD k x`',
-      'if `SADD` is later, `x` alone; if `SET` is, the string, and **`x` is lost**',
+      'if `SADD` is later, `x` alone; if `SET` is, the string, and **`x` is lost**; [an alarm](monitoring.md#alarms)',
     ],
+    isAlarm: true,
     given: set,
     reads: members('x'),
     readsIfOneIsLater: { 'GET k': '1' },
@@ -297,8 +300,9 @@ const ofCollections: readonly Rule[] = [
     line: [
       '`HSET k a 1 b 1 c 1`',
       '`SADD k x y z`',
-      'a new key has the type of the later write; **the other is hidden, and lost with the next write**',
+      'a new key has the type of the later write; **the other is hidden, and lost with the next write**; [an alarm](monitoring.md#alarms)',
     ],
+    isAlarm: true,
     given: [],
     reads: { ...members('x y z'), 'HGET k a': /^WRONGTYPE / },
     readsIfOneIsLater: { ...fields('a 1 b 1 c 1'), 'SCARD k': /^WRONGTYPE / },
@@ -429,6 +433,13 @@ function play(rule: Rule, size: Size, policy: PolicyPreset, isOneLater: boolean)
   cluster.healAll();
   pass(3000);
   check((isOneLater ? rule.readsIfOneIsLater : undefined) ?? rule.reads);
+  for (const id of cluster.ids) {
+    const isCounted = cluster.node(id).figures().typeConflicts > 0;
+    const alarms = cluster.seat(id).events.filter((event) => event === 'type-conflict');
+    assert.equal(alarms.length, isCounted ? 1 : 0, `${where}: alarms of ${id}`);
+  }
+  const isAlarm = cluster.ids.some((id) => cluster.node(id).figures().typeConflicts > 0);
+  assert.equal(isAlarm, rule.isAlarm === true, `${where}: an alarm`);
   if (rule.next === undefined) return;
   write('n3', rule.next[0]);
   check(rule.next[1]);

@@ -1,0 +1,60 @@
+/** When a replica takes a string and a collection under one key for a conflict. Cuts of the network are in `merge-rules.test.ts`. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { fakeServer } from '../../support/fake-facts.ts';
+import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
+
+function begin() {
+  const cluster = new PumpedCluster({ policy: 'PA/EL', updates: OPERATIONS });
+  const key = cluster.keyOf('n1');
+  const write = (id: string, ...commands: string[]): void => {
+    const { client } = fakeServer(cluster.node(id));
+    for (const command of commands) {
+      const answer = client.send(command.split(' ').map((word) => (word === 'k' ? key : word)));
+      cluster.advance(100);
+      assert.equal(answer.pending, false, command);
+    }
+  };
+  const conflicts = () => cluster.ids.map((id) => cluster.node(id).figures().typeConflicts);
+  return { cluster, write, conflicts };
+}
+
+describe('a conflict of types', () => {
+  it('is not a key that has one type after the other', () => {
+    const { cluster, write, conflicts } = begin();
+    write('n1', 'SADD k a', 'SET k 1', 'DEL k', 'HSET k a 1', 'PEXPIRE k 50', 'RPUSH k a', 'SET k 2');
+    cluster.advance(5000, 100);
+    assert.deepEqual(conflicts(), [0, 0, 0]);
+  });
+
+  it('nor a collection that was deleted and made anew while a replica was away', () => {
+    const { cluster, write, conflicts } = begin();
+    write('n1', 'SADD k a');
+    cluster.isolate('n3');
+    write('n1', 'DEL k', 'HSET k a 1');
+    cluster.advance(3000, 100);
+    cluster.healAll();
+    cluster.advance(5000, 100);
+    assert.deepEqual(cluster.stored('n3', cluster.keyOf('n1')), cluster.stored('n1', cluster.keyOf('n1')));
+    assert.deepEqual(conflicts(), [0, 0, 0]);
+  });
+
+  it('is found where a collection gives way to a string that comes late', () => {
+    const { cluster, write, conflicts } = begin();
+    cluster.isolate('n1');
+    cluster.advance(500, 100);
+    write('n2', 'SADD k x');
+    write('n1', 'SET k 1');
+    cluster.advance(3000, 100);
+    cluster.healAll();
+    cluster.advance(5000, 100);
+    assert.ok(
+      conflicts()
+        .slice(1)
+        .every((count) => count > 0),
+      `${conflicts()}`,
+    );
+  });
+});
