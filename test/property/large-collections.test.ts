@@ -110,8 +110,10 @@ function play(random: Prng, how: Merge, figures: Figures): void {
     time++;
     const event: WriteEvent = { time, logical: 0, actor: at + 1, counter: time };
     collection.kindNew = kind;
+    collection.mayReaffirm = true;
     const set = (name: string): void => {
-      collection.set(name, kind === KIND_SET ? new Uint8Array(0) : bytesOf(`${time}`));
+      if (kind === KIND_SET && collection.get(name) !== undefined) collection.reaffirm(name);
+      else collection.set(name, kind === KIND_SET ? new Uint8Array(0) : bytesOf(`${time}`));
       written.add(`${letterOf(kind)}${name} ${time}`);
       for (const id of there.get(name) ?? []) replaced.add(id);
     };
