@@ -417,7 +417,7 @@ export class Collection {
     const { entries, parts } = this.#layout;
     const letter = this.isCollection ? letterOf(this.#kind) : '';
     const letterOfSeries = letter.toUpperCase();
-    const isAnew = this.#steps.some(({ name }) => name === undefined);
+    const isAnew = this.#isAnew;
     if (this.#isAllShown && !isAnew) {
       if (origins.size === 1) {
         const only = letter + origins.keys().next().value;
@@ -437,13 +437,27 @@ export class Collection {
   }
 
   #sibling({ name, value }: Entry, event: WriteEvent): Sibling<Version> {
-    const { value: bytes, expireAt, origin } = value as NamedValue;
+    const { value: bytes, expireAt, origin = this.#originOf(event) } = value as NamedValue;
     const kind = this.#kind;
     return { event, name: letterOf(kind) + name, value: { kind, expireAt, value: bytes, origin } };
   }
 
+  /**
+   * What is added to a living collection expires with it, although stamps may be ahead of the clock by which it was alive: its origin is
+   * then the last moment of that.
+   */
+  #originOf({ time }: WriteEvent): HlcReading | undefined {
+    if (this.#expireAt === 0 || time < this.#expireAt || this.#isAnew) return undefined;
+    return { time: Math.max(this.#expireAt - 1, this.#begunAt), logical: 0 };
+  }
+
+  /** It was changed as a whole: made, emptied, or given another time. */
+  get #isAnew(): boolean {
+    return this.#steps.some(({ name }) => name === undefined);
+  }
+
   #said(name: ByteString, value: Uint8Array, event: WriteEvent): Sibling<Version> {
-    return { event, name, value: { kind: this.#kind, expireAt: 0, value, origin: undefined } };
+    return { event, name, value: { kind: this.#kind, expireAt: 0, value, origin: this.#originOf(event) } };
   }
 
   /** What the head says of its series, where it is news. */
@@ -464,7 +478,7 @@ export class Collection {
     const said: Sibling<Version>[] = [];
     // Said anew where it was said before: who says it last is right.
     const isTold = this.#expireAt !== 0 || seen.siblings.some(({ name }) => name === EXPIRY_NAME);
-    const isAnew = this.#steps.some(({ name }) => name === undefined);
+    const isAnew = this.#isAnew;
     // After one that expired, of a key without values too: others may hand in more of that.
     if (isAnew && ((isTold && this.isCollection) || this.#begunAt !== 0)) {
       // What is stamped later than the time of expiry outlives it, and stamps follow the clock that is furthest ahead.

@@ -9,7 +9,10 @@ export interface NamedValue {
   readonly value: Uint8Array;
   /** Of this value alone, wall milliseconds; 0 never. */
   readonly expireAt: number;
-  /** When these bytes were written: a write that only gives them another time of expiry keeps that. Left out: by the write to come. */
+  /**
+   * When these bytes were written: a write that only gives them another time of expiry keeps that. It says which lifetime of the collection
+   * they belong to. Left out: by the write to come.
+   */
   readonly origin?: HlcReading | undefined;
 }
 

@@ -441,8 +441,9 @@ function lastExpiry({ register, siblings }: RowVersions): number {
   if (register?.value?.expireAt === 0) return 0;
   let last = Math.max(begunAt, register?.value?.expireAt ?? 0);
   for (const { event, name, value } of siblings) {
-    if (isAside(name) || (name !== undefined && event.time < begunAt)) continue;
-    const isUnderWhole = name !== undefined && event.time < whole;
+    const { time } = value.origin ?? event;
+    if (isAside(name) || (name !== undefined && time < begunAt)) continue;
+    const isUnderWhole = name !== undefined && time < whole;
     if (value.expireAt === 0 && !isUnderWhole) return 0;
     last = Math.max(last, isUnderWhole ? Math.min(value.expireAt || whole, whole) : value.expireAt);
   }
@@ -576,7 +577,7 @@ function isAliveSince(
 ): (sibling: Sibling<Version>) => boolean {
   return ({ event, name, value }) =>
     (value.expireAt === 0 || value.expireAt > wall) &&
-    !(name !== undefined && event.time < begunAt) &&
+    !(name !== undefined && (value.origin ?? event).time < begunAt) &&
     !isAside(name) &&
     !isFlushed(event, flushedUpTo);
 }

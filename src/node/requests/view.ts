@@ -247,10 +247,7 @@ export class ProgramView implements KeysView {
     collection.onLost = onLost;
     collection.mark = mark;
     const policy = this.#policyOf(key);
-    // What is stamped after the time of expiry would begin another collection.
-    const stampedBy = this.wall + limits.clockOffsetMaxMs + limits.requestTimeoutMs;
-    const isEnding = collection.expireAt !== 0 && collection.expireAt <= stampedBy;
-    collection.mayReaffirm = !isEnding && !isSafe(policy, this.#context.n);
+    collection.mayReaffirm = !isSafe(policy, this.#context.n);
     const { ttlMs = 0 } = policy;
     collection.expireAtNew = ttlMs === 0 ? 0 : this.wall + ttlMs;
     this.#opened ??= new Map();

@@ -96,16 +96,14 @@ for (const [size, bytes] of Object.entries(sizes)) {
         assert.equal(other.messages.length, heard + 1);
       });
 
-      const unwritten: Readonly<Record<string, [PolicyPreset, number, string]>> = {
-        'under a linearizable policy': ['PC/EC', 3, 'PERSIST k'],
-        'where a key has one replica': ['PA/EC', 1, 'PERSIST k'],
-        'where it might outlive its key': ['PA/EC', 3, 'PEXPIRE k 500'],
+      const unwritten: Readonly<Record<string, [PolicyPreset, number]>> = {
+        'under a linearizable policy': ['PC/EC', 3],
+        'where a key has one replica': ['PA/EC', 1],
       };
-      for (const [where, [policy, replicas, last]] of Object.entries(unwritten)) {
+      for (const [where, [policy, replicas]] of Object.entries(unwritten)) {
         it(`is not written ${where}`, () => {
           const { row, one } = begin(bytes, { policy, replicas });
           one.ask(given);
-          one.ask(last);
           const before = row();
           assert.notEqual(before, undefined);
           assert.equal(one.ask(command), ':0|');
