@@ -469,10 +469,16 @@ class World {
     for (const vote of waiting) vote();
   }
 
-  /** For a record that was taken. */
-  #vote(node: ModelNode, record: Redo, done: (t: 'stored' | 'dead') => void): void {
-    if (node.waiting !== undefined) node.waiting.push(() => this.#vote(node, record, done));
-    else if (node.floor > record.floor && !this.#has('record-before-flush')) done('dead');
+  /** For a record that was taken. @param cameFirst it came before the flush: then it may be dead as a whole */
+  #vote(
+    node: ModelNode,
+    record: Redo,
+    done: (t: 'stored' | 'dead') => void,
+    cameFirst = node.floor <= record.floor,
+  ): void {
+    const isDead = cameFirst && Object.values(record.rows).every(({ s }) => s <= node.floor);
+    if (node.waiting !== undefined) node.waiting.push(() => this.#vote(node, record, done, cameFirst));
+    else if (node.floor > record.floor && !isDead && !this.#has('record-before-flush')) done('dead');
     else {
       node.voted = Math.max(node.voted, ...Object.values(record.rows).map(({ s }) => s));
       done('stored');

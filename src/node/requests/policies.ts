@@ -148,7 +148,7 @@ export class Policies {
 }
 
 /** Whoever decides a linearizable write, a majority at least, has to meet one that knows of the flush. */
-function flushWOf(policy: Policy, n: number): number {
+export function flushWOf(policy: Policy, n: number): number {
   return isLinearizable(policy, n) ? Math.max(policy.w, Math.floor(n / 2) + 1) : policy.w;
 }
 

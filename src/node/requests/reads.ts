@@ -32,7 +32,7 @@ import type { Policies } from './policies.ts';
 import { ReadFlight } from './read-flight.ts';
 import type { RequestParts } from './request-parts.ts';
 import type { Rounds } from './rounds.ts';
-import { shownRow, versionsShown } from './shown.ts';
+import { flushShown, shownRow, versionsShown } from './shown.ts';
 import type { Updates } from './updates.ts';
 import type { ProgramView } from './view.ts';
 import { argumentsOfWhole, WHOLE_NAME, wholeOf } from './whole-collection.ts';
@@ -103,9 +103,10 @@ export class Reads {
   /** See `NodeApi.readVersions`. */
   readVersions(key: ByteString, options: RequestOptions, done: VersionsDone): void {
     const rowKey = rowKeyOf(key);
+    const policy = this.#policies.of(key, options.policy);
     const show: ReadDone = (error, row) => {
       if (error !== undefined) done(error, undefined);
-      else answerWith(done, () => versionsShown(this.#context, rowKey, row));
+      else answerWith(done, () => versionsShown(this.#context, rowKey, row, policy));
     };
     this.read(key, options, false, show, true);
   }
@@ -127,7 +128,7 @@ export class Reads {
     const show: ReadDone = (error, row) => {
       if (error !== undefined) see(error, undefined);
       else {
-        const flushedUpTo = context.replica.flushes.of(rowKeyOf(key));
+        const flushedUpTo = flushShown(context, rowKeyOf(key), row, this.#policies.of(key, options.policy));
         answerWith(see, () => new Collection(versionsOfRow(row), context.wall(), flushedUpTo));
       }
     };
@@ -136,11 +137,12 @@ export class Reads {
 
   /** See `NodeApi.readValues`. */
   readValues(key: ByteString, options: RequestOptions, done: ValuesDone): void {
-    const { replica, wall } = this.#context;
+    const context = this.#context;
     const rowKey = rowKeyOf(key);
+    const policy = this.#policies.of(key, options.policy);
     const show: ReadDone = (error, row) => {
       if (error !== undefined) done(error, undefined);
-      else answerWith(done, () => valuesOfRow(row, wall(), replica.flushes.of(rowKey)));
+      else answerWith(done, () => valuesOfRow(row, context.wall(), flushShown(context, rowKey, row, policy)));
     };
     this.read(key, options, false, show, true);
   }
@@ -150,7 +152,9 @@ export class Reads {
     answerWith(done, () => {
       if (!raw) return shownRow(this.#context, rowKey, row, policy);
       // Who forwarded the request may not have heard of the flush.
-      return row === undefined ? row : withoutFlushed(rowKey, row, this.#context.replica.flushes.of(rowKey));
+      return row === undefined
+        ? row
+        : withoutFlushed(rowKey, row, flushShown(this.#context, rowKey, row, policy));
     });
   }
 

@@ -15,6 +15,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { youngCopy } from '../../base/young-map.ts';
 import type { Policy } from '../../coordinator/policy.ts';
+import { type FlushMark, NO_FLUSHES } from '../../replica/flush-marks.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { type RowKey, rowKeyOf } from '../../rows/key.ts';
 import { KeyUnknown, type UpdateDone, type UpdateReply, type WriteProgress } from '../api/api.ts';
@@ -219,8 +220,8 @@ class Round {
   #states: Map<RowKey, KeyState> = new Map();
   /** How many keys are `isPending`. */
   #pending = 0;
-  /** How many flushes were known when it began. */
-  #flushes = 0;
+  /** Those of the slot that were known when it began. */
+  #flushes: readonly FlushMark[] = NO_FLUSHES;
   /** Answers that come now are not the last ones: more is being asked, or programs run. */
   #isHeld = false;
   /** Others may hold what the programs wrote. */
@@ -249,7 +250,7 @@ class Round {
 
   start(): void {
     this.#path.begin((error) => {
-      this.#flushes = this.#context.replica.flushes.changes;
+      this.#flushes = this.#context.replica.flushes.ofSlot(this.#slot);
       if (error === undefined) this.#askAll();
       else {
         for (const program of this.#programs) this.#answerOne(program, error, null);
@@ -353,7 +354,7 @@ class Round {
   #goOn(): void {
     if (this.#pending > 0) return;
     // Some keys were read before it, and some may have been after.
-    if (this.#context.replica.flushes.changes !== this.#flushes) this.#again();
+    if (this.#context.replica.flushes.isAbove(this.#slot, this.#flushes)) this.#again();
     else this.#run();
   }
 

@@ -4,17 +4,31 @@
  */
 
 import { CodedError } from '../../base/errors.ts';
-import type { Policy } from '../../coordinator/policy.ts';
+import { isLinearizable, type Policy } from '../../coordinator/policy.ts';
 import { encodeContext } from '../../rows/context.ts';
 import type { RowKey } from '../../rows/key.ts';
-import type { Row, RowBody } from '../../rows/row.ts';
-import { encodeRow, isRowLive, KIND_TOMBSTONE } from '../../rows/row.ts';
+import type { Row, RowBody, Stamp } from '../../rows/row.ts';
+import { encodeRow, isRowLive, KIND_TOMBSTONE, STAMP_NONE } from '../../rows/row.ts';
 import { isSiblingsRow, liveVersions, versionsOfRow } from '../../rows/siblings.ts';
 import type { Versions } from '../api/api.ts';
 import type { NodeContext } from '../shared/context.ts';
 
 export function isSiblingsPolicy(policy: Policy): boolean {
   return policy.conflicts === 'siblings';
+}
+
+/**
+ * The flush by which a reader is shown a row. A linearizable read whose quorum answered with the row came before the flush that kills it:
+ * this node may be the only one that knows of it yet.
+ */
+export function flushShown(
+  { replica, n }: NodeContext,
+  rowKey: RowKey,
+  row: Row | undefined,
+  policy: Policy,
+): Stamp {
+  const isBefore = row !== undefined && replica.isFlushed(rowKey, row) && isLinearizable(policy, n);
+  return isBefore && !isSiblingsPolicy(policy) ? STAMP_NONE : replica.flushes.of(rowKey);
 }
 
 /**
@@ -28,7 +42,7 @@ export function shownRow(
   policy: Policy,
 ): Row | undefined | CodedError {
   if (row === undefined || !isSiblingsRow(row)) return isRowLive(row, context.wall()) ? row : undefined;
-  const versions = liveVersions(row, context.wall(), context.replica.flushes.of(rowKey));
+  const versions = liveVersions(row, context.wall(), flushShown(context, rowKey, row, policy));
   context.siblings.watch.read(context.now(), rowKey, versions.length);
   const [newest] = versions;
   if (newest === undefined) return undefined;
@@ -45,8 +59,13 @@ function siblingsError(count: number): CodedError {
 }
 
 /** All versions of a row that are alive, and the context of who has seen them. */
-export function versionsShown(context: NodeContext, rowKey: RowKey, row: Row | undefined): Versions {
-  const versions = liveVersions(row, context.wall(), context.replica.flushes.of(rowKey));
+export function versionsShown(
+  context: NodeContext,
+  rowKey: RowKey,
+  row: Row | undefined,
+  policy: Policy,
+): Versions {
+  const versions = liveVersions(row, context.wall(), flushShown(context, rowKey, row, policy));
   if (row !== undefined && isSiblingsRow(row)) {
     context.siblings.watch.read(context.now(), rowKey, versions.length);
   }

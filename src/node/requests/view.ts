@@ -269,7 +269,7 @@ export class ProgramView implements KeysView {
     const state = this.#state(key);
     const written = this.#writtenOf(state);
     if (written === undefined || written.collection?.differsSince(0) === false)
-      return versionsShown(this.#context, state.rowKey, state.row);
+      return versionsShown(this.#context, state.rowKey, state.row, state.policy);
     const { context } = written;
     const body = this.get(key);
     return { versions: body === undefined ? [] : [{ ...body, time: this.wall }], context };

@@ -11,7 +11,7 @@ import type { NodeContext } from '../shared/context.ts';
 import type { Admission } from './admission.ts';
 import { FlushFlight } from './flush-flight.ts';
 import type { LocalScans } from './local-scans.ts';
-import type { Policies } from './policies.ts';
+import { flushWOf, type Policies } from './policies.ts';
 import { CountFlight, ScanFlight } from './scan-flight.ts';
 
 const hashSpan = 0x1_0000_0000;
@@ -82,7 +82,8 @@ export class WideRequests {
     }
     const { flushW, flushWLeast } = this.#policies;
     const { policy } = options;
-    const [most, least] = policy === undefined ? [flushW, flushWLeast] : [policy.w, policy.w];
+    const [most, least] =
+      policy === undefined ? [flushW, flushWLeast] : [flushWOf(policy, this.#context.n), policy.w];
     const only = isKnown ? database : undefined;
     new FlushFlight(this.#context, only, most, least, this.#deadline(options), done).start();
   }

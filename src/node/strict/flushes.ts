@@ -32,7 +32,7 @@ export function tellFlushes({ links, replica }: NodeContext, link: Link, slot: n
 
 /**
  * Who is to wait for the storage of a record, which names all flushes that are known here: `vote`, or somebody who first waits for those
- * that are open, and tells `flushed` in its place if one was of the slot.
+ * that are open, and tells `flushed` in its place if one was of the slot and left rows of it alive. One that is dead as a whole came before them.
  */
 export function voteAfterFlushes(
   { openFlushes, replica }: NodeContext,
@@ -46,7 +46,8 @@ export function voteAfterFlushes(
     return vote;
   }
   const closed = (): void => {
-    if (replica.flushes.isAbove(slot, record.flushes)) flushed();
+    const isAlive = [...record.rows].some(([rowKey, row]) => !replica.isFlushed(rowKey, row));
+    if (isAlive && replica.flushes.isAbove(slot, record.flushes)) flushed();
     else {
       openFlushes.votedFor(record);
       vote.stored(undefined);

@@ -128,21 +128,20 @@ export class Lead {
   }
 
   /**
-   * Goes by these flushes from now on. What was found and is older than one of them is dead by it, or was made of dead values and never decided.
+   * Goes by these flushes from now on. What was found and is older than one that was answered is dead by it, or was never decided.
    * The next round writes, so that a majority knows of them before it shows that a key is gone.
    */
   goBy(flushes: readonly FlushMark[]): void {
     if (flushes === this.flushes) return;
-    const emptied = flushes
-      .filter((mark) => isLaterFlush(mark, this.flushes))
-      .map(({ database }) => database);
+    this.isOpen ||= flushes.some((mark) => isLaterFlush(mark, this.flushes));
     this.flushes = flushes;
-    if (emptied.length === 0) return;
-    this.isOpen = true;
-    if (this.decided === 0)
-      this.pending = new Map(
-        [...this.pending].filter(([rowKey]) => !emptied.includes(databaseOf(rowKey, 2))),
-      );
+    const found = this.won.found.get(this.slot);
+    if (found === undefined || this.decided > 0) return;
+    const emptied = flushes
+      .filter((mark) => isLaterFlush(mark, found.flushes))
+      .map(({ database }) => database);
+    const isKept = ([rowKey]: [RowKey, Row]): boolean => !emptied.includes(databaseOf(rowKey, 2));
+    this.pending = new Map([...this.pending].filter(isKept));
   }
 
   /** The record of the next round: what it writes, over what is pending. */

@@ -63,6 +63,8 @@ export class RecordFlight extends Flight implements WriteProgress {
   /** Somebody may have taken it, or will. */
   #isUncertain = false;
   #refusal: ErrorCode | undefined = undefined;
+  /** A vote was refused for a flush. */
+  #isFlushed = false;
   #isClear = false;
   #isOver = false;
 
@@ -206,7 +208,10 @@ export class RecordFlight extends Flight implements WriteProgress {
   }
 
   override tick(now: number): void {
-    if (this.#unmet !== undefined && now >= this.#unmet.until) this.#leaveOpen(undefined);
+    if (this.#unmet === undefined || now < this.#unmet.until) return;
+    // The other one may be waiting for the same flush.
+    if (this.#context.openFlushes.isAny) this.#unmet = { peer: this.#unmet.peer, until: now + unmetMs };
+    else this.#leaveOpen(undefined);
   }
 
   /** Nobody has to keep its rows any more. They are told at once: rows that are kept for a while cost more than the message. */
@@ -264,17 +269,13 @@ export class RecordFlight extends Flight implements WriteProgress {
     this.#flushedAt(link.member.id);
   }
 
-  /** An owner knows a later flush. Whatever the others say: it is not to be decided, and the next one takes its place. */
+  /** An owner knows a later flush, and gives no vote. */
   #flushedAt(peer: NodeId): void {
     if (this.#isOver || this.#applied !== undefined || !this.#waiting.has(peer)) return;
-    if (this.#context.replica.flushes.isAbove(this.#lead.slot, this.#record.flushes)) {
-      this.#answer('flushed', undefined);
-      this.#end();
-    } else {
-      // This node cannot believe in its stamp.
-      this.#isUncertain = true;
-      this.refusedBy(peer, 'clock-offset');
-    }
+    this.#isUncertain = true;
+    // Else this node cannot believe in its stamp.
+    if (this.#context.replica.flushes.isAbove(this.#lead.slot, this.#record.flushes)) this.#isFlushed = true;
+    this.#lose(peer);
   }
 
   override peerLost(peer: NodeId): void {
@@ -310,7 +311,7 @@ export class RecordFlight extends Flight implements WriteProgress {
       const isNowhere = !this.#isUncertain && this.#plan.targets.every((peer) => !this.#taken.has(peer));
       if (isNowhere && this.#isWaiting) return;
       const untaken = this.#unmet === undefined ? 'refused' : 'unmet';
-      this.#answer(isNowhere ? untaken : 'open', this.#refusal);
+      this.#answer(this.#isFlushed ? 'flushed' : isNowhere ? untaken : 'open', this.#refusal);
       this.#end();
     } else if (!this.#isWaiting) this.#end();
   }

@@ -4,12 +4,15 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Node } from '../../../src/node/node.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { updatesWithEdit } from '../../support/edit-hash.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
+
+const strict = { r: 2, w: 2, strict: true };
 
 /** n1 leads a counter that stands at 5. */
 async function counter(bug?: string, isCut = false) {
   const { nodeClass = Node } = await nodesWith(bug);
-  const cluster = new PumpedCluster({ policy: { r: 2, w: 2, strict: true }, nodeClass });
+  const cluster = new PumpedCluster({ policy: strict, nodeClass });
   const key = cluster.keyOf('n1', 'n2', 'n3');
   if (isCut) {
     cluster.cut('n1', 'n2');
@@ -129,6 +132,85 @@ describe('a write that comes between the two rounds of a flush', () => {
     cluster.kill('n2');
     cluster.advance(100, 10);
     assert.deepEqual([count.error, count.reply], [undefined, 6]);
+    cluster.finish();
+  });
+});
+
+describe('a write after a flush', () => {
+  it('is kept by a next leader whose clock is too slow to believe in that flush at first', async () => {
+    const { cluster, key } = await counter();
+    cluster.seat('n1').clock.wallMs += 400;
+    cluster.seat('n2').clock.wallMs -= 400;
+    cluster.advance(2000, 50);
+    cluster.flush('n1');
+    cluster.pump();
+    cluster.update('n1', key, 'look');
+    cluster.pump();
+    // n1 decides it with n3, and dies before it has said so.
+    cluster.hold('n1', 'n2');
+    cluster.hold('n1', 'n3');
+    const write = cluster.write('n1', key, '41');
+    cluster.pump();
+    cluster.deliver('n1', 'n3');
+    cluster.pump();
+    assert.deepEqual([write.isDone, write.error], [true, undefined]);
+    cluster.kill('n1');
+    cluster.releaseAll();
+    cluster.advance(20, 5);
+    const early = cluster.update('n2', key, 'look');
+    cluster.advance(750, 10);
+    assert.equal(early.error?.code, 'clock-offset');
+    const count = cluster.update('n2', key, 'incr');
+    cluster.advance(100, 5);
+    assert.deepEqual([count.error, count.reply], [undefined, 42]);
+    cluster.finish();
+  });
+});
+
+describe('a read of a collection at the only node that knows of a flush yet', () => {
+  for (const [where, flusher, nodes] of [
+    ['an owner', 'n1', 3],
+    ['no owner', 'n4', 4],
+  ] as const) {
+    it(`shows what the quorum answered, at ${where}`, () => {
+      const cluster = new PumpedCluster({ policy: strict, updates: updatesWithEdit, nodes });
+      const key = cluster.keyOf('n1', 'n2', 'n3');
+      cluster.advance(3000, 100);
+      cluster.update('n1', key, 'edit', [key, '+a', '+b']);
+      cluster.advance(500, 10);
+      const sizes: (number | undefined)[] = [];
+      const read = (id: string) =>
+        cluster.node(id).readCollection(key, {}, (_, found) => sizes.push(found?.size));
+      const others = cluster.ids.filter((id) => id !== flusher);
+      // The answers to the read come behind those with the clocks.
+      for (const id of others) cluster.hold(id, flusher);
+      const flush = cluster.flush(flusher);
+      cluster.pump();
+      read(flusher);
+      cluster.pump();
+      for (const id of others) cluster.hold(flusher, id);
+      for (const id of others) cluster.release(id, flusher);
+      cluster.pump();
+      read('n2');
+      cluster.advance(60);
+      cluster.releaseAll();
+      cluster.advance(20);
+      read('n3');
+      cluster.pump();
+      assert.deepEqual([flush.error, sizes], [undefined, [2, 2, 0]]);
+      cluster.finish();
+    });
+  }
+});
+
+describe('a flush by a linearizable policy of its own', () => {
+  it('needs a majority, though writes of that policy name fewer', async () => {
+    const { cluster } = await counter();
+    cluster.isolate('n2');
+    cluster.advance(5000, 100);
+    const flush = cluster.flush('n2', { policy: { r: 3, w: 1, strict: true } });
+    cluster.pump();
+    assert.equal(flush.error?.outcome, 'fail');
     cluster.finish();
   });
 });
