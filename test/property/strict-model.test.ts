@@ -31,6 +31,9 @@ describe('one strict slot', () => {
     it(`is as promised with ${what}`, () => assert.equal(firstFailure(options, 1, 5000), undefined));
   }
 
+  it('counts no node for a flush that lost its disk meanwhile', () =>
+    assert.ok(holds(58_824, { isFlushing: true })));
+
   // The limits that docs/design/strict.md names.
   for (const [wish, options] of [
     ['unknown-flush-atomic', { isFlushing: true }],

@@ -86,6 +86,8 @@ interface Flush {
   readonly request: Request;
   phase: 'clocks' | 'stamp' | 'over';
   heard: number;
+  /** Nodes that lost their disk meanwhile, and with it what they voted for. */
+  reborn: number;
 }
 
 /** What a node does as coordinator: forgotten by a crash. */
@@ -411,7 +413,7 @@ class World {
 
   beginFlush(x: number, request: Request): void {
     Object.assign(request, { begin: this.#now++, state: 'unknown', isFast: true });
-    this.flush = { x, request, phase: 'clocks', heard: 0 };
+    this.flush = { x, request, phase: 'clocks', heard: 0, reborn: 0 };
     this.nodes[x]!.waiting ??= [];
     this.#sendAll(x, { t: 'clock' });
     this.#flushHeard(this.flush, x);
@@ -424,7 +426,7 @@ class World {
   #flushHeard(flush: Flush, by: number): void {
     const { x, request, phase } = flush;
     const node = this.nodes[x]!;
-    flush.heard |= 1 << by;
+    if (phase === 'clocks' || (flush.reborn & (1 << by)) === 0) flush.heard |= 1 << by;
     if (!this.#isEnough(flush.heard, 'write', node.page) && !this.#has(`flush-${phase}-of-one`)) return;
     if (phase === 'clocks') {
       request.stamp = above(Math.max(this.#wall(node), node.highest), flusher);
@@ -935,6 +937,7 @@ class World {
       this.pipes[at] = this.pipes[at]!.filter(({ t }) => t !== 'stored' && t !== 'stamp');
       if (lane?.phase === 'write') lane.heard &= ~(1 << x);
     }
+    if (this.flush !== undefined) this.flush.reborn |= 1 << x;
     if (this.flush?.phase === 'stamp') this.flush.heard &= ~(1 << x);
   }
 

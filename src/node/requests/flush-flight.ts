@@ -37,6 +37,8 @@ export class FlushFlight extends Flight implements StoredWaiter {
   #done: FlushDone | undefined;
   #waiting: NodeId[] = [];
   #storedBy: NodeId[] = [];
+  /** Started anew before they held the stamp. They do not count: with a disk they may have lost what they voted for. */
+  readonly #reborn: NodeId[] = [];
   /** Undefined while the own disk has not answered. */
   #storedHere: boolean | undefined = undefined;
   #isOvertakenHere = false;
@@ -206,14 +208,17 @@ export class FlushFlight extends Flight implements StoredWaiter {
 
   override storedBy(peer: NodeId): void {
     if (this.#learning || !this.#heard(peer)) return;
-    this.#storedBy.push(peer);
+    if (!this.#reborn.includes(peer)) this.#storedBy.push(peer);
     this.#advance();
   }
 
   /** The flush stamp goes out again to a member that acknowledged it and was started anew: see `WriteFlight`. */
   override peerReborn(peer: NodeId): void {
     const at = this.#storedBy.indexOf(peer);
-    if (at < 0) return;
+    if (at < 0) {
+      this.#reborn.push(peer);
+      return;
+    }
     this.#storedBy.splice(at, 1);
     const { links } = this.#context;
     const writer = links.isLive(peer) ? links.writerTo(peer) : undefined;

@@ -214,3 +214,20 @@ describe('a flush by a linearizable policy of its own', () => {
     cluster.finish();
   });
 });
+
+describe('a member that is started anew while a flush asks for clocks', () => {
+  it('does not count, since it may have lost its votes with its disk', () => {
+    const cluster = new PumpedCluster({ policy: { r: 1, w: 3, strict: true } });
+    cluster.advance(3000, 100);
+    cluster.hold('n3', 'n2');
+    const flush = cluster.flush('n2');
+    cluster.pump();
+    cluster.kill('n1');
+    cluster.restart('n1');
+    cluster.advance(50, 5);
+    cluster.releaseAll();
+    cluster.advance(100, 5);
+    assert.equal(flush.error?.outcome, 'unknown');
+    cluster.finish();
+  });
+});
