@@ -36,6 +36,8 @@ const usage = `npm run bench -- [options]
   --before DIR         Dure of another checkout takes turns with this one: has a change made it faster?
   --rounds N           rounds of each system and work (default 5)
   --seconds S          measured time of each (default 6)
+  --warm-up S          each work is run so long before the first round (default 3): V8 compiles for
+                       half a minute
   --quick              2 rounds of 2 seconds
   --connections N      (default 64)
   --routed             each request goes to the node of Dure that coordinates its key, as with a
@@ -64,6 +66,7 @@ interface Options {
   readonly systems: readonly SystemName[];
   readonly rounds: number;
   readonly measureMs: number;
+  readonly warmUpMs: number;
   readonly connections: number;
   readonly isRouted: boolean;
   readonly keys: number;
@@ -93,6 +96,7 @@ function readOptions(installed: ReadonlySet<string>): Options {
       systems: { type: 'string', default: 'dure,redis,etcd,bare' },
       rounds: { type: 'string' },
       seconds: { type: 'string' },
+      'warm-up': { type: 'string', default: '3' },
       quick: { type: 'boolean', default: false },
       connections: { type: 'string', default: '64' },
       routed: { type: 'boolean', default: false },
@@ -126,6 +130,7 @@ function readOptions(installed: ReadonlySet<string>): Options {
     systems: values.before === undefined ? systems : [...systems, 'before'],
     rounds: whole(values.rounds ?? (values.quick ? '2' : '5'), 'rounds'),
     measureMs: Number(values.seconds ?? (values.quick ? '2' : '6')) * 1000,
+    warmUpMs: whole(values['warm-up'], 'warm-up') * 1000,
     connections: whole(values.connections, 'connections'),
     isRouted: values.routed,
     keys: whole(values.keys, 'keys'),
@@ -229,7 +234,7 @@ class Bench {
     const { valueBytes, measureMs } = this.#options;
     const { connections = this.#options.connections, keys = this.#options.keys } = workload;
     const { protocol, targets, waitReplicas } = system;
-    const warmUpMs = round === 0 ? 3000 : 1000;
+    const warmUpMs = round === 0 ? this.#options.warmUpMs : 1000;
     const common = { protocol, targets, waitReplicas, connections, keys, valueBytes, isOnce: false };
     // The others are asked at one place anyway.
     const isRouted = this.#options.isRouted && (system.name === 'dure' || system.name === 'before');
