@@ -303,7 +303,7 @@ export class Replica {
       this.#lay(rowKey, row, waiter);
       return;
     }
-    const mayLayOver = base !== undefined && this.flushes.changes === 0;
+    const mayLayOver = base !== undefined && withoutFlushed(rowKey, row, this.flushes.of(rowKey)) === row;
     if (mayLayOver && this.holdsStamp(rowKey, base)) {
       this.#layIfTaken(rowKey, row, row, waiter, source);
       return;
