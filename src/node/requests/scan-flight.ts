@@ -269,7 +269,7 @@ export class CountFlight extends Flight {
   #finished = false;
 
   /**
-   * @param ranges as pairs of start and end
+   * @param ranges as pairs of start and end, in order
    * @param passedOver who is not to be asked
    */
   constructor(
@@ -296,7 +296,8 @@ export class CountFlight extends Flight {
   /** Another epoch is in force: what is not counted yet is divided anew among the owners of now. */
   override topologyChanged(): void {
     if (this.#finished || this.#shares.size === 0) return;
-    this.#ranges = [...this.#shares.values()].flat();
+    // Who counts needs them in order. They do not overlap, so their bounds in order are the same pairs.
+    this.#ranges = [...this.#shares.values()].flat().sort((a, b) => a - b);
     this.#shares = new Map();
     this.#context.flights.renumber(this);
     this.#ask();
