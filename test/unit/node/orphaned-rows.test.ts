@@ -15,6 +15,7 @@ import { RepairMarks } from '../../../src/node/repair/repair-marks.ts';
 import type { NodeContext } from '../../../src/node/shared/context.ts';
 import { Throttle } from '../../../src/node/shared/throttle.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
+import type { Storage } from '../../../src/ports/storage.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import { place } from '../../../src/ring/placement.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
@@ -23,6 +24,7 @@ import { encodeRow, KIND_STRING } from '../../../src/rows/row.ts';
 import { advanced, begun } from '../../../src/topology/changes.ts';
 import { Topology } from '../../../src/topology/topology.ts';
 import { ManualStorage } from '../../support/manual-storage.ts';
+import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
 const partitionCount = 64;
 const wall = 1_700_000_000_000;
@@ -406,5 +408,23 @@ describe('rows of others', () => {
     cellar.ticks(200);
     assert.equal(cellar.strays.count, 1);
     assert.equal(cellar.given[0]?.partition, foreign.partition);
+  });
+
+  it('are looked for by a node whose storage says that it found damage', () => {
+    const cluster = new PumpedCluster({ nodes: 4 });
+    const key = cluster.keyNotAt('n1');
+    cluster.mustWrite('n2', key, 'v');
+    const owner = cluster.table.preferenceList(slotOf(key))[0]!;
+    // The look after the start is over.
+    cluster.advance(3000, 20);
+    const { storage } = cluster.seat('n1');
+    storage.entries.set(rowKeyOf(key), cluster.stored(owner, key)!);
+    cluster.advance(3000, 20);
+    assert.notEqual(cluster.stored('n1', key), undefined, 'nothing else finds it');
+    (storage as Storage).onReopened!();
+    cluster.advance(3000, 20);
+    assert.equal(cluster.stored('n1', key), undefined);
+    assert.equal(cluster.mustRead('n1', key), 'v');
+    cluster.finish();
   });
 });
