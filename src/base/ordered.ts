@@ -1,9 +1,12 @@
 /**
  * A long list in order, from which items are taken and to which they are added anywhere: blocks of some hundred items. Where one
- * belongs is found by halving; its place among all takes a look at the length of each block, a few microseconds among a million.
+ * belongs is found by halving; its place among all, and the item at a place, by a Fenwick tree of the lengths of the blocks. That is
+ * made anew after a block came or went, which takes hundreds of changes as a rule.
  */
 
 const blockItems = 512;
+/** A new last block begins with so many: what is added and taken at the end in turn does not make and drop one each time. */
+const lastItems = 64;
 
 /** Where an item is, or would be. Good until the next change. */
 export interface Spot {
@@ -15,6 +18,8 @@ export class Ordered<T> {
   /** None of them is empty, but for the only one. */
   #blocks: T[][];
   #size = 0;
+  /** At `i`, from 1 on: the items of the `i & -i` blocks before block `i`. Undefined until a place is asked for. */
+  #sums: Uint32Array | undefined = undefined;
 
   /** @param items in order; the array is kept where it is short */
   constructor(items: T[] = []) {
@@ -64,68 +69,98 @@ export class Ordered<T> {
 
   insert({ block, at }: Spot, item: T): void {
     const items = this.#blocks[block]!;
-    this.#size++;
     // What comes to the front of a block may as well stand behind the one before: so what grows at its end fills its blocks.
     const before = at === 0 && block > 0 ? this.#blocks[block - 1]! : undefined;
     if (before !== undefined && before.length < blockItems) {
       before.push(item);
+      this.#count(block - 1, 1);
       return;
     }
     if (at === items.length) items.push(item);
     else items.splice(at, 0, item);
+    this.#count(block, 1);
     if (items.length <= blockItems) return;
-    // Whoever only adds at the end leaves full blocks behind.
+    // Whoever only adds at the end leaves nearly full blocks behind.
     const isAtEnd = at === items.length - 1 && block === this.#blocks.length - 1;
-    this.#blocks.splice(block + 1, 0, items.splice(isAtEnd ? blockItems : blockItems / 2));
+    this.#blocks.splice(block + 1, 0, items.splice(isAtEnd ? -lastItems : blockItems / 2));
+    this.#sums = undefined;
   }
 
   remove({ block, at }: Spot): void {
-    const items = this.#blocks[block]!;
-    this.#size--;
+    const blocks = this.#blocks;
+    const items = blocks[block]!;
     if (at === items.length - 1) items.pop();
     else items.splice(at, 1);
-    if (items.length === 0 && this.#blocks.length > 1) this.#blocks.splice(block, 1);
+    this.#count(block, -1);
+    if (blocks.length === 1) return;
+    // Blocks that thin out are joined, or there would be more and more of them.
+    const first = Math.max(block - 1, 0);
+    const [left, right] = [blocks[first]!, blocks[first + 1]!];
+    if (items.length > 0 && left.length + right.length > blockItems / 2) return;
+    blocks.splice(first, 2, left.concat(right));
+    this.#sums = undefined;
+  }
+
+  /** A block has one item more, or less. */
+  #count(block: number, more: 1 | -1): void {
+    this.#size += more;
+    const sums = this.#sums;
+    if (sums !== undefined) for (let i = block + 1; i < sums.length; i += i & -i) sums[i]! += more;
+  }
+
+  #summed(): Uint32Array {
+    if (this.#sums !== undefined) return this.#sums;
+    const sums = new Uint32Array(this.#blocks.length + 1);
+    for (let i = 1; i < sums.length; i++) {
+      sums[i]! += this.#blocks[i - 1]!.length;
+      const above = i + (i & -i);
+      if (above < sums.length) sums[above]! += sums[i]!;
+    }
+    this.#sums = sums;
+    return sums;
   }
 
   /** How many items stand before a spot. */
   placeOf({ block, at }: Spot): number {
+    if (block === 0) return at;
+    const sums = this.#summed();
     let place = at;
-    for (let i = 0; i < block; i++) place += this.#blocks[i]!.length;
+    for (let i = block; i > 0; i -= i & -i) place += sums[i]!;
     return place;
+  }
+
+  /** @param place that of an item */
+  #spotAt(place: number): Spot {
+    const blocks = this.#blocks;
+    if (place < blocks[0]!.length) return { block: 0, at: place };
+    const inLast = place - (this.#size - blocks.at(-1)!.length);
+    if (inLast >= 0) return { block: blocks.length - 1, at: inLast };
+    const sums = this.#summed();
+    let block = 0;
+    let at = place;
+    for (let step = 1 << (31 - Math.clz32(blocks.length)); step > 0; step >>= 1) {
+      if (block + step >= sums.length || sums[block + step]! > at) continue;
+      block += step;
+      at -= sums[block]!;
+    }
+    return { block, at };
   }
 
   /** The item at a place; below 0 it counts from the end. */
   at(place: number): T | undefined {
-    const blocks = this.#blocks;
-    if (place < 0) {
-      let left = -place;
-      for (let block = blocks.length - 1; block >= 0; block--) {
-        const items = blocks[block]!;
-        if (left <= items.length) return items[items.length - left];
-        left -= items.length;
-      }
-      return undefined;
-    }
-    let left = place;
-    for (const items of blocks) {
-      if (left < items.length) return items[left];
-      left -= items.length;
-    }
-    return undefined;
+    const fromFront = place < 0 ? this.#size + place : place;
+    return fromFront >= 0 && fromFront < this.#size ? this.get(this.#spotAt(fromFront)) : undefined;
   }
 
   /** The items from one place to another, the end left out; both from 0 to the size. */
   slice(from = 0, to: number = this.#size): T[] {
     const found: T[] = [];
-    let start = 0;
-    for (const items of this.#blocks) {
-      if (start >= to) break;
-      const end = start + items.length;
-      if (end > from) {
-        if (from <= start && to >= end) for (const item of items) found.push(item);
-        else for (const item of items.slice(Math.max(0, from - start), to - start)) found.push(item);
-      }
-      start = end;
+    const first = Math.max(from, 0);
+    const count = Math.min(to, this.#size) - first;
+    if (count <= 0) return found;
+    for (let { block, at } = this.#spotAt(first); found.length < count; block++, at = 0) {
+      const items = this.#blocks[block]!;
+      while (at < items.length && found.length < count) found.push(items[at++]!);
     }
     return found;
   }
