@@ -156,7 +156,13 @@ export class Layout {
     const siblings = row === undefined ? [] : versionsOfRow(row).siblings.filter(isAlive);
     parts.wrote(part, row);
     if (this.#sorter === undefined) {
-      this.show(part, siblings);
+      try {
+        this.show(part, siblings);
+      } catch (error) {
+        // The row of a rival could not be read: this one counts as laid on, and is only half shown.
+        this.isLost = true;
+        throw error;
+      }
       return;
     }
     part.entries = entriesOf(siblings, this.kind, part);
@@ -196,7 +202,20 @@ export class Layout {
   /** Shows what a row holds in the place of what it held. */
   show(part: Part, siblings: readonly Sibling<Version>[]): void {
     const { doubles } = this.parts!;
-    for (const { name } of part.entries) {
+    const gone = new Map(part.entries.map((entry) => [entry.name, entry]));
+    const come: Entry[] = [];
+    // Most writes change one value of many: the others are not looked for in the orders, which is what takes time.
+    part.entries = entriesOf(siblings, this.kind, part).map((entry) => {
+      this.#settle(entry, part);
+      const before = gone.get(entry.name);
+      if (before !== undefined && this.#mayStay(before, entry)) {
+        gone.delete(entry.name);
+        return before;
+      }
+      come.push(entry);
+      return entry;
+    });
+    for (const name of gone.keys()) {
       const others = doubles.get(name);
       if (others?.delete(part) && others.size === 0) doubles.delete(name);
       const shown = this.entries.get(name);
@@ -204,14 +223,18 @@ export class Layout {
       const left = [...(others ?? [])].map((other) => other.entries.find((one) => one.name === name)!);
       this.entries.swap(shown, this.#newest(left));
     }
-    part.entries = entriesOf(siblings, this.kind, part);
-    for (const entry of part.entries) {
+    for (const entry of come) {
       const { name } = entry;
-      this.#settle(entry, part);
       const shown = this.entries.get(name);
       if (shown !== undefined) doubles.set(name, (doubles.get(name) ?? new Set()).add(shown.part!).add(part));
       this.entries.swap(shown, shown === undefined ? entry : this.#newest([shown, entry]));
     }
+  }
+
+  /** Whether an entry is shown, without a rival, and tells all that a later one of its name and its row would. */
+  #mayStay(before: Entry, { name, value }: Entry): boolean {
+    if (!Object.is(before.value, value) || this.parts!.doubles.has(name)) return false;
+    return this.#expiring === undefined || this.entries.get(name) === before;
   }
 
   /** Of entries of one name that lie in several rows the one that was written last. */

@@ -33,4 +33,11 @@ export class Kept {
     this.collection = collection;
     this.flushes = flushes;
   }
+
+  /** So many of the parts that have changed, without a look at the others. */
+  firstChanged(count: number): ByteString[] {
+    const first: ByteString[] = [];
+    for (const element of this.changed) if (first.push(element) === count) break;
+    return first;
+  }
 }

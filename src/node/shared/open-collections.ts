@@ -117,7 +117,7 @@ export class OpenCollections implements Collections {
     const step = (): void => {
       let failure: CodedError | undefined;
       try {
-        for (const element of [...changed].slice(0, partsPerTurn)) {
+        for (const element of kept.firstChanged(partsPerTurn)) {
           collection.lay(element, this.rowOf(kept, element), isAlive);
           changed.delete(element);
         }

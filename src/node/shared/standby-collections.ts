@@ -116,7 +116,7 @@ export class StandbyCollections {
     try {
       const head = newestOf(replica, rowKey, undefined);
       const isAlive = isAliveInPart(versionsOfRow(head), wall(), replica.flushes.of(rowKey));
-      for (const element of [...changed].slice(0, partsPerTick)) {
+      for (const element of kept.firstChanged(partsPerTick)) {
         collection.lay(element, newestOf(replica, rowKey + element, undefined), isAlive);
         changed.delete(element);
       }
