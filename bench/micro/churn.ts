@@ -102,10 +102,12 @@ function stored(storage: EngineStorage): (number | string)[] {
   }
 }
 
+setFlagsFromString('--expose-gc');
+const collect = runInNewContext('gc') as () => void;
+
 /** Megabytes that are in use. */
 function heap(): string {
-  setFlagsFromString('--expose-gc');
-  (runInNewContext('gc') as () => void)();
+  collect();
   return megabytes(process.memoryUsage().heapUsed);
 }
 
@@ -152,6 +154,7 @@ try {
   await nodes.pass(30_000);
   if (options.profile === undefined) await churn(nodes, work);
   else await profiled(options.profile, () => churn(nodes, work));
+  console.log(`\nthe oldest horizon is ${Math.round(nodes.horizonAgeMs / 60_000)} minutes behind`);
   for (const [event, times] of nodes.warnings) console.log(`logged ${times} times: ${event}`);
 } finally {
   await nodes.close();

@@ -81,6 +81,11 @@ export class SteppedNodes {
     this.warnings.set(event, (this.warnings.get(event) ?? 0) + 1);
   }
 
+  /** Age of the oldest tombstone horizon, milliseconds. */
+  get horizonAgeMs(): number {
+    return Math.max(...[...this.#nodes.values()].map((node) => node.status().horizon?.ageMs ?? Number.NaN));
+  }
+
   /** Waits until the nodes have found each other. */
   async start(): Promise<void> {
     for (let i = 0; i < 100; i++) {
