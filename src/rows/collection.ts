@@ -368,7 +368,11 @@ export class Collection {
         // Only of one with values is it sure that its row is the one that was laid on.
         if (part.entries.length > 0) bases?.set(own, part.stamp);
         const next = entries.map((entry) => this.#sibling(entry, event));
-        const row = rowOfVersions(own, prune(own, changeIn(before, before, event, keeps, next)))!;
+        // To look for each of its names among all would cost more than the rest of the write.
+        const stays: IsAlive = layout.knowsAll(part, before)
+          ? ({ name = '' }) => !origins.has(name.slice(1))
+          : keeps;
+        const row = rowOfVersions(own, prune(own, changeIn(before, before, event, stays, next)))!;
         rows.set(own, row);
         parts.wrote(part, row);
         layout.wrote(part, entries, origins);

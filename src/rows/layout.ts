@@ -7,6 +7,7 @@ import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { Sibling } from '../causality/version-set.ts';
 import { Entries, EntrySorter, scoreOfValue, valueOfScore } from './entries.ts';
+import { Expiring } from './expiring.ts';
 import { KIND_SET, KIND_SORTED_SET, letterOf } from './names.ts';
 import { type Entry, type NamedValue, Part, seriesOf } from './part.ts';
 import { bytesOfEntry, type PartLimits, Parts, type SeriesDigests } from './parts.ts';
@@ -55,8 +56,7 @@ export class Layout {
   onLost: (() => void) | undefined = undefined;
   /** The row of a part, by its element. */
   rowOf: (element: ByteString) => Row | undefined = noRow;
-  /** Fields that expire one day. */
-  #expiring: Set<ByteString> | undefined = undefined;
+  #expiring: Expiring | undefined = undefined;
   /** While it is closed: brings the values of all parts in order. */
   #sorter: EntrySorter | undefined = undefined;
   /** Parts that changed meanwhile. */
@@ -120,6 +120,11 @@ export class Layout {
     return isSame || part.entries.length === 0 ? versionsOfRow(row) : this.#lost();
   }
 
+  /** Whether each value in the row of a part has an entry: none is dead, hidden or expired. @param set what `versionsOf` gave */
+  knowsAll(part: Part, set: RowVersions): boolean {
+    return this.#expiring === undefined && set.siblings.length === part.entries.length;
+  }
+
   /** What is kept in mind of a value that lies in a part. */
   #kept(value: NamedValue): Entry['value'] {
     if (this.kind === KIND_SORTED_SET) return scoreOfValue(value);
@@ -128,6 +133,8 @@ export class Layout {
 
   /** Entries are written to the row of a part, or to the head. @param origins all names that were written */
   wrote(part: Part, entries: readonly Entry[], origins: ReadonlyMap<ByteString, unknown>): void {
+    if (this.#expiring !== undefined)
+      for (const { name } of part.entries) if (origins.has(name)) this.#expiring.changed(name);
     part.entries = part.entries.filter(({ name }) => !origins.has(name)).concat(entries);
     for (const entry of entries) this.#settle(entry, part);
   }
@@ -135,8 +142,8 @@ export class Layout {
   #settle(entry: Entry, part: Part): void {
     const value = entry.value as NamedValue;
     if (value.expireAt > 0) {
-      this.#expiring ??= new Set();
-      this.#expiring.add(entry.name);
+      this.#expiring ??= new Expiring();
+      this.#expiring.add(entry.name, value.expireAt);
     }
     entry.part = part;
     if (part !== this.head) entry.value = this.#kept(value);
@@ -216,6 +223,7 @@ export class Layout {
       return entry;
     });
     for (const name of gone.keys()) {
+      this.#expiring?.changed(name);
       const others = doubles.get(name);
       if (others?.delete(part) && others.size === 0) doubles.delete(name);
       const shown = this.entries.get(name);
@@ -255,13 +263,14 @@ export class Layout {
 
   /** Time has passed: fields expire. */
   expire(wall: number): void {
-    if (this.#expiring === undefined) return;
-    for (const name of this.#expiring) {
+    const expiring = this.#expiring;
+    if (expiring === undefined) return;
+    for (let name = expiring.firstDue(wall); name !== undefined; name = expiring.firstDue(wall)) {
       const entry = this.entries.get(name);
       const { expireAt } = entry === undefined ? noValue : this.valueOf(entry);
-      if (expireAt > wall) continue;
-      this.#expiring.delete(name);
-      if (expireAt > 0) this.entries.swap(entry, undefined);
+      expiring.delete(name);
+      if (expireAt > wall) expiring.add(name, expireAt);
+      else if (expireAt > 0) this.entries.swap(entry, undefined);
     }
   }
 }

@@ -7,6 +7,7 @@ import { Prng } from '../../src/base/prng.ts';
 import { Collection } from '../../src/rows/collection.ts';
 import { Entries, scoreOfEntry, valueOfScore } from '../../src/rows/entries.ts';
 import { type RowKey, rowKeyOf } from '../../src/rows/key.ts';
+import { Layout } from '../../src/rows/layout.ts';
 import { mergeRows } from '../../src/rows/merge.ts';
 import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET } from '../../src/rows/names.ts';
 import { isAliveInPart } from '../../src/rows/parts.ts';
@@ -97,6 +98,19 @@ describe('a collection that follows what others write', () => {
     });
   }
 
+  test('looks at no field that expires before its time', (context) => {
+    const rows = Rows.filled(KIND_HASH);
+    rows.write((collection) => {
+      for (let i = 0; i < nameCount; i++) collection.set(`n${i}`, bytesOf(i), 10_000 + i);
+    });
+    const kept = rows.open();
+    const { mock } = context.mock.method(Layout.prototype, 'valueOf');
+    kept.expire(9999);
+    assert.deepEqual([kept.size, mock.callCount()], [nameCount, 0]);
+    kept.expire(10_002);
+    assert.deepEqual([kept.size, mock.callCount()], [nameCount - 3, 3]);
+  });
+
   test('looks for no value in its orders but those that changed', (context) => {
     for (const kind of [KIND_SORTED_SET, KIND_HASH, KIND_SET, KIND_LIST]) {
       const rows = Rows.filled(kind);
@@ -107,6 +121,14 @@ describe('a collection that follows what others write', () => {
       assert.ok(mock.callCount() <= 4, `${mock.callCount()} looks`);
       mock.restore();
     }
+  });
+
+  test('is written without a look for the other values of a part', (context) => {
+    const rows = Rows.filled(KIND_SORTED_SET);
+    const kept = rows.open();
+    const { mock } = context.mock.method(Entries.prototype, 'spotOf');
+    rows.write((collection) => collection.set('n7', bytesOf(1000)), 1, kept);
+    assert.ok(mock.callCount() <= 4, `${mock.callCount()} looks`);
   });
 
   test('is given up if a part is only half shown, since another one cannot be read', () => {

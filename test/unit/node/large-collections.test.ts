@@ -94,15 +94,14 @@ for (const [name, policy] of Object.entries(policies)) {
         assert.equal(change('n1'), `20 ${all.join(' ')}`);
       }));
 
-    it('expires as a whole, but for what a clock ahead wrote later than that', () =>
+    it('expires as a whole, also what was added meanwhile under a stamp later than that', () =>
       withKey((cluster, key, change) => {
         cluster.seat('n2').clock.wallMs += 300;
         change('n1', ...names(20).map((one) => `+${one}`), '!');
         cluster.mustWrite('n2', `{${key}}other`, 'from the future');
         assert.match(change('n1', '+x'), /^21 /);
         cluster.advance(200);
-        // Where one node writes all, it is by its clock alone.
-        assert.equal(change('n1'), policy.strict ? '0' : '1 x');
+        assert.equal(change('n1'), '0');
       }));
 
     it('expires with all that it held, also where a clock ahead stamped that later than the time of expiry', () =>
