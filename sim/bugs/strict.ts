@@ -150,7 +150,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   {
     name: 'found-outlives-flush',
     bug: 'a leader decides rows that it found, which were made of values from before a flush',
-    patches: [{ file: 'src/node/strict/lead.ts', sound: '|| this.decided > 0)', broken: '|| true)' }],
+    patches: [{ file: 'src/node/strict/lead.ts', sound: '&& this.decided === 0)', broken: '&& false)' }],
   },
   {
     name: 'record-left-to-protocol-5',

@@ -14,7 +14,7 @@
  *
  * - A read that fits the state is taken at once and not given back by itself: it changes nothing, so
  *   wherever a solution has it, it may as well stand here.
- * - Of lost operations that do the same the one called first is taken first.
+ * - Of lost operations that do the same the one called first is taken first; so of others, where it returns first too.
  * - Of a register, a value that no read still wants is *dead*. A dead write is taken, with all others
  *   that can be, just before another write hides it, or at once where the state is dead too: a solution
  *   that has it later is as good without it there. All dead states are one. A state that reads still
@@ -88,7 +88,7 @@ class Search<S extends Held, A> {
   readonly #ofBit: number[];
   readonly #isRead: Uint8Array;
   readonly #returning: number;
-  /** Of a lost operation: the one before it that does the same, which is taken first; else -1. */
+  /** The one before it that does the same, which is taken first; else -1. */
   readonly #twinOf: Int32Array;
   readonly #line: Timeline;
   readonly #taken: TakenSet;
@@ -135,11 +135,19 @@ class Search<S extends Held, A> {
 
   #findTwins(): void {
     const last = new Map<string, number>();
-    for (let bit = this.#returning; bit < this.#ofBit.length; bit++) {
+    // Those of a register that return have short cuts of their own.
+    const from = this.#model.registerValue === undefined ? 0 : this.#returning;
+    for (let bit = from; bit < this.#ofBit.length; bit++) {
+      if (bit === this.#returning) last.clear();
       const text = this.#model.text(this.#actionOf(bit));
-      this.#twinOf[bit] = last.get(text) ?? -1;
+      const twin = last.get(text);
+      if (twin !== undefined && this.#returnOf(twin) <= this.#returnOf(bit)) this.#twinOf[bit] = twin;
       last.set(text, bit);
     }
+  }
+
+  #returnOf(bit: number): number {
+    return this.#operations[this.#ofBit[bit]!]!.return;
   }
 
   #countValues(registerValue: (action: A) => S): void {

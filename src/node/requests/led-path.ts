@@ -353,13 +353,14 @@ export class LedPath implements RoundPath {
    */
   #findOut(record: RedoRecord, written: ReadonlyMap<RowKey, Row>, done: ProposeDone): void {
     const conclude = (fate: Fate | undefined): void => {
-      const isFlushed = this.#context.replica.flushes.isAbove(this.#slot, record.flushes);
-      if (fate === 'decided' && !isFlushed) this.#spread(written, done);
-      // Undefined: too much was decided since. After a flush it may have been built upon without its rows.
+      if (fate === 'decided') this.#spread(written, done);
+      // Undefined: too much was decided since.
       else done(fate === 'void' ? 'again' : this.#unknown(undefined));
     };
     const led: LeadDone = (error, lead, fate) => {
-      if (fate !== undefined) conclude(fate);
+      // After a flush another leader may have built upon it without its rows.
+      const isFlushed = this.#context.replica.flushes.isAbove(this.#slot, record.flushes);
+      if (fate !== undefined) conclude(fate === 'decided' && isFlushed ? undefined : fate);
       else if (lead === undefined) done(this.#unknown(error));
       else {
         this.#propose(lead, noRows, NO_GUARDS, (failure) => {

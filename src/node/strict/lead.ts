@@ -4,7 +4,7 @@
  */
 
 import type { CodedError } from '../../base/errors.ts';
-import type { Ballot } from '../../paxos/ballot.ts';
+import { type Ballot, compareBallots } from '../../paxos/ballot.ts';
 import { type FlushMark, isLaterFlush, NO_FLUSHES } from '../../replica/flush-marks.ts';
 import { type Fate, fateOf, type RecordId, type RedoRecord } from '../../replica/redo-records.ts';
 import { databaseOf } from '../../ring/databases.ts';
@@ -136,12 +136,7 @@ export class Lead {
     this.isOpen ||= flushes.some((mark) => isLaterFlush(mark, this.flushes));
     this.flushes = flushes;
     const found = this.won.found.get(this.slot);
-    if (found === undefined || this.decided > 0) return;
-    const emptied = flushes
-      .filter((mark) => isLaterFlush(mark, found.flushes))
-      .map(({ database }) => database);
-    const isKept = ([rowKey]: [RowKey, Row]): boolean => !emptied.includes(databaseOf(rowKey, 2));
-    this.pending = new Map([...this.pending].filter(isKept));
+    if (found !== undefined && this.decided === 0) this.pending = this.#unflushed(this.pending, found);
   }
 
   /** The record of the next round: what it writes, over what is pending. */
@@ -160,10 +155,22 @@ export class Lead {
     if (number === this.number) this.pending = this.#carried;
   }
 
-  /** What became of a record that this node wrote for the slot under an earlier ballot; see `fateOf`. */
-  fateOf(id: RecordId): Fate | undefined {
+  /** What became of a record that this node wrote for the slot under an earlier ballot, and did not decide; see `fateOf`. */
+  fateOf(record: RedoRecord): Fate | undefined {
     const { ballot, decided: number } = this;
-    return number === 0 ? undefined : fateOf(id, { ballot, number }, this.#ancestors);
+    const fate = number === 0 ? undefined : fateOf(record, { ballot, number }, this.#ancestors);
+    if (fate !== 'decided' || !this.flushes.some((mark) => isLaterFlush(mark, record.flushes))) return fate;
+    // It is void only if this lead dropped all of it: one in between may have decided it before.
+    const isFound = compareBallots(this.#ancestors[0]!.ballot, record.ballot) === 0;
+    return isFound && this.#unflushed(record.rows, record).size === 0 ? 'void' : undefined;
+  }
+
+  /** Without the rows of databases that were flushed since a record was made. */
+  #unflushed(rows: ReadonlyMap<RowKey, Row>, { flushes }: RedoRecord): ReadonlyMap<RowKey, Row> {
+    const emptied = this.flushes
+      .filter((mark) => isLaterFlush(mark, flushes))
+      .map(({ database }) => database);
+    return new Map([...rows].filter(([rowKey]) => !emptied.includes(databaseOf(rowKey, 2))));
   }
 
   /** The newest of a key, to be compared; undefined if this lead did not learn it, or it is forgotten. */
