@@ -7,6 +7,7 @@ import { PartitionReadiness } from '../replica/partition-readiness.ts';
 import { RedoRecords } from '../replica/redo-records.ts';
 import { Replica } from '../replica/replica.ts';
 import type { ReplicaOptions } from '../replica/replica-options.ts';
+import type { RowKey } from '../rows/key.ts';
 import type { Topology } from '../topology/topology.ts';
 import type { NodeOptions, NodePorts } from './api/options.ts';
 import { HintBook } from './handoff/hint-book.ts';
@@ -45,13 +46,15 @@ type ReplicaParts = Required<Pick<ReplicaOptions, 'watcher' | 'rowDamaged'>> & {
   readonly topology: Topology;
   readonly identity: Identity;
   readonly tally: NodeCounters;
+  /** Whether the writes of a key happen one after the other, whatever fails. */
+  readonly isSerial: (rowKey: RowKey) => boolean;
 };
 
 /** What a node holds. It tells of damaged rows and of commits. */
 export function makeReplica(options: NodeOptions, ports: NodePorts, parts: ReplicaParts): Replica {
   const { durability } = options;
   const { storage, log, turn } = ports;
-  const { topology, identity, tally, watcher, rowDamaged } = parts;
+  const { topology, identity, tally, watcher, rowDamaged, isSerial } = parts;
   return new Replica({
     watcher,
     storage,
@@ -61,7 +64,7 @@ export function makeReplica(options: NodeOptions, ports: NodePorts, parts: Repli
     noteOfCommit: () => identity.clockNote(),
     committed: () => identity.committed(),
     rowDamaged,
-    types: new TypeWatch(ports, options.limits, tally),
+    types: new TypeWatch(ports, options.limits, tally, isSerial),
     partitionCount: topology.partitionCount,
   });
 }

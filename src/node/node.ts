@@ -17,7 +17,7 @@ import type { NodeId, TransportHandler } from '../ports/transport.ts';
 import type { Replica } from '../replica/replica.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import type { Table } from '../ring/table.ts';
-import { type RowKey, rowKeyOf } from '../rows/key.ts';
+import { type RowKey, rowKeyOf, rowKeyUserKey } from '../rows/key.ts';
 import type { Row, RowBody } from '../rows/row.ts';
 import type { Topology } from '../topology/topology.ts';
 import type {
@@ -74,6 +74,7 @@ import { NodeCounters } from './shared/counters.ts';
 import { Flights } from './shared/flights.ts';
 import { nodeIdHex } from './shared/id-hex.ts';
 import { clockMark, Identity } from './shared/identity.ts';
+import { isSerial } from './shared/unsafe-updates.ts';
 import { NodeFacts } from './status/node-facts.ts';
 import { StrictSlots } from './strict/strict-slots.ts';
 import { HorizonHandler } from './tombstones/horizon-handler.ts';
@@ -151,6 +152,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
         partChanged: (rowKey, isLost) => this.#context.collections.partChanged(rowKey, isLost),
       },
       rowDamaged: damaged,
+      isSerial: (rowKey) => isSerial(this.policyOf(rowKeyUserKey(rowKey)), this.#context.n),
     });
     this.#links = makeLinks(options, ports, topology, this);
     this.#flights = new Flights(random.u32());

@@ -326,7 +326,8 @@ export class Replica {
     }
     const isOver = mayLayOver && old !== undefined && compareRowStamp(old, base) === 0;
     const merged = isOver ? row : this.#mergedNews(rowKey, old, row, source);
-    if (!isOver) this.#tellTypes(rowKey, old, row, merged);
+    // A change that names its base comes straight from its writer: a plain write has only overtaken it.
+    if (!isOver && (base === undefined || isSiblingsRow(merged))) this.#tellTypes(rowKey, old, row, merged);
     if (merged === old) {
       const writeBatch = this.#batchOf(rowKey);
       if (writeBatch === undefined) waiter?.stored(undefined);

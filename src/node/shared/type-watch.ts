@@ -2,8 +2,9 @@
  * Tells operators of keys that were written as two types at once: a hash here and a set there, or a string and a collection. The later
  * type is shown and the other one goes, though no client was answered `WRONGTYPE`.
  *
- * Where a merge keeps both, the row says so. A plain string does not say what its writer had seen: it may have replaced a collection
- * on purpose. So it counts only if the two reach a replica out of turn: the collection after the string, or the string late.
+ * Where a merge keeps both, the row says so. A string does not say what its writer had seen: it may have replaced a collection on
+ * purpose. So where it is the later one, it counts only if the two reach a replica out of turn: the collection after the string, or the
+ * string late. Under a linearizable policy no two writes are at once.
  */
 
 import type { Clock } from '../../ports/clock.ts';
@@ -25,9 +26,17 @@ export class TypeWatch implements TypeWatcher {
   readonly #clock: Clock;
   readonly #log: Log;
   readonly #lateMs: number;
+  readonly #isSerial: (rowKey: RowKey) => boolean;
   #alarmAt = Number.NEGATIVE_INFINITY;
 
-  constructor({ clock, log }: NodePorts, limits: NodeLimits, tally: Pick<NodeCounters, 'typeConflicts'>) {
+  /** @param isSerial whether the policy of a key is linearizable */
+  constructor(
+    { clock, log }: NodePorts,
+    limits: NodeLimits,
+    tally: Pick<NodeCounters, 'typeConflicts'>,
+    isSerial: (rowKey: RowKey) => boolean,
+  ) {
+    this.#isSerial = isSerial;
     this.#tally = tally;
     this.#clock = clock;
     this.#log = log;
@@ -43,10 +52,9 @@ export class TypeWatch implements TypeWatcher {
     if (one === other || !(isCollectionKind(one) || isCollectionKind(other)) || !isHeadKey(rowKey)) return;
     const wall = this.#clock.wall();
     if (!isRowLive(held, wall) || !isRowLive(row, wall) || compareRowStamp(held, flushedUpTo) <= 0) return;
-    const isConflict = isSiblingsRow(merged)
-      ? liveSet(versionsOfRow(merged), wall, flushedUpTo).hasHidden
-      : isCollectionKind(other) || this.isLate(row);
-    if (!isConflict) return;
+    if (!isCollectionKind(rowKind(merged)) && !isCollectionKind(other) && !this.isLate(row)) return;
+    if (isSiblingsRow(merged) && !liveSet(versionsOfRow(merged), wall, flushedUpTo).hasHidden) return;
+    if (this.#isSerial(rowKey)) return;
     this.#tally.typeConflicts++;
     const now = this.#clock.monotonic();
     if (now - this.#alarmAt < alarmEveryMs) return;

@@ -13,9 +13,14 @@ import type { NodeOptions } from '../api/options.ts';
 import type { UnsafeUpdatesStatus, UpdateFamily } from '../api/status.ts';
 import { prefixOf } from './sibling-watch.ts';
 
+/** Whether writes of such keys happen one after the other, whatever fails. */
+export function isSerial(policy: Policy, n: number): boolean {
+  return isLinearizable(policy, n) && policy.conflicts !== 'siblings';
+}
+
 /** Whether updates of such keys are linearizable, in a cluster whose lists of owners are so long. */
 export function isSafe(policy: Policy, n: number): boolean {
-  return n < 2 || (isLinearizable(policy, n) && policy.conflicts !== 'siblings');
+  return n < 2 || isSerial(policy, n);
 }
 
 export class UnsafeUpdates {

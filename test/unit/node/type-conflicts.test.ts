@@ -3,11 +3,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { fakeServer } from '../../support/fake-facts.ts';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
-function begin() {
-  const cluster = new PumpedCluster({ policy: 'PA/EL', updates: OPERATIONS });
+function begin(policy: PumpedOptions['policy'] = 'PA/EL') {
+  const cluster = new PumpedCluster({ policy, updates: OPERATIONS });
   const key = cluster.keyOf('n1');
   const write = (id: string, ...commands: string[]): void => {
     const { client } = fakeServer(cluster.node(id));
@@ -36,6 +36,36 @@ describe('a conflict of types', () => {
     write('n1', 'DEL k', 'HSET k a 1');
     cluster.advance(3000, 100);
     cluster.healAll();
+    cluster.advance(5000, 100);
+    assert.deepEqual(cluster.stored('n3', cluster.keyOf('n1')), cluster.stored('n1', cluster.keyOf('n1')));
+    assert.deepEqual(conflicts(), [0, 0, 0]);
+  });
+
+  it('nor a string that overtakes the collection that it replaces', () => {
+    const { cluster, write, conflicts } = begin('PA/EC');
+    write('n1', 'SADD k a');
+    cluster.hold('n1', 'n3');
+    write('n1', 'SADD k b');
+    write('n2', 'SET k 1');
+    cluster.releaseAll();
+    cluster.advance(5000, 100);
+    assert.deepEqual(conflicts(), [0, 0, 0]);
+  });
+
+  it('nor a string that is written beside a collection under policy siblings', () => {
+    const { cluster, write, conflicts } = begin({ r: 2, w: 2, strict: false, conflicts: 'siblings' });
+    write('n1', 'SADD k a', 'SET k 1');
+    cluster.advance(5000, 100);
+    assert.deepEqual(conflicts(), [0, 0, 0]);
+  });
+
+  it('nor anything under a linearizable policy, though a replica was away', () => {
+    const { cluster, write, conflicts } = begin('PC/EC');
+    write('n1', 'SADD k a');
+    cluster.kill('n3');
+    write('n1', 'SET k 1');
+    cluster.advance(3000, 100);
+    cluster.restart('n3');
     cluster.advance(5000, 100);
     assert.deepEqual(cluster.stored('n3', cluster.keyOf('n1')), cluster.stored('n1', cluster.keyOf('n1')));
     assert.deepEqual(conflicts(), [0, 0, 0]);
