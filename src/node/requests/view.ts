@@ -30,7 +30,7 @@ import { type KeysView, KeyUnknown, type Versions, type WriteProgress } from '..
 import { areUpgraded, collectionsUnknown } from '../peers/protocol-5.ts';
 import { newestOf, type Pending } from '../shared/collections.ts';
 import { isTooFarAhead, type NodeContext } from '../shared/context.ts';
-import { isSafe } from '../shared/unsafe-updates.ts';
+import { isSerial } from '../shared/unsafe-updates.ts';
 import { pairError } from './pair-limit.ts';
 import { isSiblingsPolicy, shownRow, versionsShown, withDefaultExpiry } from './shown.ts';
 
@@ -230,7 +230,7 @@ export class ProgramView implements KeysView {
     const opened = this.#opened?.get(state);
     if (opened !== undefined) return opened.collection;
     const written = this.#writtenOf(state);
-    const { identity, collections, limits, replica } = this.#context;
+    const { identity, collections, limits, replica, topology, n } = this.#context;
     const flushedUpTo = replica.flushes.of(state.rowKey);
     const collection =
       written === undefined
@@ -247,7 +247,8 @@ export class ProgramView implements KeysView {
     collection.onLost = onLost;
     collection.mark = mark;
     const policy = this.#policyOf(key);
-    collection.mayReaffirm = !isSafe(policy, this.#context.n);
+    // Where there is one replica, a stand-in may change it too.
+    collection.mayReaffirm = topology.members.length > 1 && !isSerial(policy, n);
     const { ttlMs = 0 } = policy;
     collection.expireAtNew = ttlMs === 0 ? 0 : this.wall + ttlMs;
     this.#opened ??= new Map();

@@ -19,7 +19,7 @@ export function isSerial(policy: Policy, n: number): boolean {
 }
 
 /** Whether updates of such keys are linearizable, in a cluster whose lists of owners are so long. */
-export function isSafe(policy: Policy, n: number): boolean {
+function isSafe(policy: Policy, n: number): boolean {
   return n < 2 || isSerial(policy, n);
 }
 

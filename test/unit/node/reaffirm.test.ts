@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { PolicyPreset } from '../../../src/coordinator/policy.ts';
 import { eventClassesOf } from '../../../src/node/api/events.ts';
 import type { NodeOptions, NodePorts } from '../../../src/node/api/options.ts';
 import { Node } from '../../../src/node/node.ts';
@@ -28,8 +27,8 @@ class TellingNode extends Node {
 function begin(bytes: number, options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({ policy: 'PA/EC', updates: OPERATIONS, ...options });
   const key = cluster.keyOf('n1');
-  const connect = () => {
-    const { client } = fakeServer(cluster.node('n1'));
+  const connect = (id = 'n1') => {
+    const { client } = fakeServer(cluster.node(id));
     const send = (command: string) =>
       client.send(
         command
@@ -44,7 +43,7 @@ function begin(bytes: number, options: PumpedOptions = {}) {
     };
     return { send, ask, messages: client.messages };
   };
-  return { cluster, row: () => cluster.stored('n1', key), one: connect(), other: connect() };
+  return { cluster, row: () => cluster.stored('n1', key), connect, one: connect(), other: connect() };
 }
 
 for (const [size, bytes] of Object.entries(sizes)) {
@@ -96,13 +95,13 @@ for (const [size, bytes] of Object.entries(sizes)) {
         assert.equal(other.messages.length, heard + 1);
       });
 
-      const unwritten: Readonly<Record<string, [PolicyPreset, number]>> = {
-        'under a linearizable policy': ['PC/EC', 3],
-        'where a key has one replica': ['PA/EC', 1],
+      const unwritten: Readonly<Record<string, PumpedOptions>> = {
+        'under a linearizable policy': { policy: 'PC/EC' },
+        'at a lone node': { nodes: 1 },
       };
-      for (const [where, [policy, replicas]] of Object.entries(unwritten)) {
+      for (const [where, options] of Object.entries(unwritten)) {
         it(`is not written ${where}`, () => {
-          const { row, one } = begin(bytes, { policy, replicas });
+          const { row, one } = begin(bytes, options);
           one.ask(given);
           const before = row();
           assert.notEqual(before, undefined);
@@ -113,3 +112,17 @@ for (const [size, bytes] of Object.entries(sizes)) {
     });
   }
 }
+
+describe('where a key has one replica', () => {
+  it('a score that is given again outlasts an earlier one that a stand-in took', () => {
+    const { cluster, connect, one } = begin(1, { replicas: 1 });
+    one.ask('ZADD k 1 a');
+    cluster.isolate('n1');
+    cluster.advance(3000, 100);
+    assert.equal(connect('n2').ask('ZADD k 2 a'), ':1|');
+    assert.equal(one.ask('ZADD k 1 a'), ':0|');
+    cluster.healAll();
+    cluster.advance(5000, 100);
+    assert.equal(one.ask('ZCOUNT k 1 1'), ':1|');
+  });
+});
