@@ -9,12 +9,14 @@ export type Family = (typeof FAMILIES)[number];
 
 /**
  * What a client does to a collection. `take`: it pops, and of a stream it is given what its group has not read. `remove` trims a stream.
- * `clear` is DEL. `drain` gives all that a group was given or is to be given.
+ * `clear` is DEL. `drain` gives all that a group was given or is to be given. `again` adds to a set or sorted set the very element that an
+ * earlier request added, whether it is still there or not.
  */
 export type Deed =
   | 'read'
   | 'add'
   | 'add-first'
+  | 'again'
   | 'remove'
   | 'take'
   | 'take-last'
@@ -27,7 +29,7 @@ export interface CollectionRequest {
   readonly deed: Deed;
   /** The field or member of a hash or sorted set. */
   readonly name: string;
-  /** Of a removal from a set or list: which of the elements added so far, modulo their number. */
+  /** Of a removal from a set or list, and of `again`: which of the elements added so far, modulo their number. */
   readonly choice: number;
   /** It reads all before it changes something, in one transaction; a read is one itself. */
   readonly looks: boolean;
@@ -44,6 +46,8 @@ export interface CollectionBias {
   readonly deeds?: readonly Deed[];
   /** They only grow, until they expire. */
   readonly isGrowing?: boolean;
+  /** The share of the changes of sets and sorted sets around which somebody adds an element again. */
+  readonly againShare?: number;
   /** `parts` of the plan. */
   readonly parts?: PartLimits;
 }
@@ -118,6 +122,22 @@ export function drawCollectionOps(prng: Prng, { nodes, durationMs, bias }: Colle
     }
   }
   return ops;
+}
+
+/** Requests that add again, at any node and about when others change the same collection: mostly just after. */
+export function drawAgainOps(prng: Prng, ops: readonly PlanOp[], context: CollectionContext): PlanOp[] {
+  const { nodes, durationMs, bias } = context;
+  return ops.flatMap((op): PlanOp[] => {
+    const family = familyOf(op.key);
+    if ((family !== 'set' && family !== 'sorted') || op.collection!.deed === 'read') return [];
+    if (!prng.chance(bias.againShare ?? 0)) return [];
+    const afterMs = prng.pick([4, 40, 400]) * (prng.unit() - 0.2);
+    const atMs = Math.round(Math.min(durationMs, Math.max(0, op.atMs + afterMs)) * 1000) / 1000;
+    const { name } = op.collection!;
+    const looks = prng.chance(0.6);
+    const collection = { deed: 'again', name, choice: prng.below(1000), looks, ttlMs: 0 } as const;
+    return [{ ...op, atMs, node: prng.below(nodes), collection }];
+  });
 }
 
 /** What a client asks for when all is healed. @param looks it is a transaction */

@@ -2,7 +2,7 @@
  * How simulated clients use collections: one key of each family, and small commands, carried out by the handlers that serve Redis
  * clients.
  *
- * Each element names the request that added it, and half of the changes look first, in the same transaction. So a client knows what it
+ * Each element names the request that added it first, and half of the changes look first, in the same transaction. So a client knows what it
  * replaced, took or saw, and the oracles (`oracles/collections.ts`, `linearizability/collections.ts`) need not know how collections
  * are kept.
  */
@@ -76,8 +76,11 @@ function wordsOf(family: Family, { id, target, collection }: CollectionOp): stri
   const [own, other] = [elementText(id), elementText(target)];
   const words: Readonly<Record<Family, Partial<Record<Deed, string[]>>>> = {
     hash: { add: ['HSET', name, own], remove: ['HDEL', name] },
-    set: { add: ['SADD', own], remove: ['SREM', other], take: ['SPOP'] },
-    sorted: { add: ['ZADD', String(id), name], remove: ['ZREM', name], take: ['ZPOPMIN'] },
+    set: { add: ['SADD', own], again: ['SADD', other], remove: ['SREM', other], take: ['SPOP'] },
+    sorted: {
+      ...{ add: ['ZADD', String(id), name], again: ['ZADD', String(target), name] },
+      ...{ remove: ['ZREM', name], take: ['ZPOPMIN'] },
+    },
     list: {
       ...{ add: ['RPUSH', own], 'add-first': ['LPUSH', own], remove: ['LREM', '0', other] },
       ...{ take: ['LPOP'], 'take-last': ['RPOP'] },

@@ -100,7 +100,7 @@ export interface OpRecord {
   readonly plain: boolean;
   /** Of a value with an expiry: wall time, milliseconds; else 0. */
   expireAt: number;
-  /** Of a request on a collection: what it asked for, whose element it was to remove (0: nobody's), and what it was told. */
+  /** Of a request on a collection: what it asked for, whose element it was to remove or add again (0: nobody's), and what it was told. */
   readonly collection: CollectionRequest | undefined;
   readonly target: number;
   told: Told | undefined;
@@ -145,6 +145,8 @@ export class Witness {
   readonly stamps: Map<number, Stamp> = new Map();
   /** Requests whose values were seen in rows. */
   readonly merged: Set<number> = new Set();
+  /** Requests whose elements clients added again. They may have many stamps, and `stamps` has the earliest. */
+  addedAgain: ReadonlySet<number> = new Set();
   /** What is looked at lies in a redo record. */
   #isRecord = false;
   /** Per row key: the greatest stamp of a row that may be dead (a tombstone, or one that expires). */
@@ -228,6 +230,10 @@ export class Witness {
     const known = this.stamps.get(id);
     const isMerged = this.merged.has(id);
     if (!this.#isRecord) this.merged.add(id);
+    if (known !== undefined && this.addedAgain.has(id)) {
+      if (compareStamps(stamp, known) < 0) this.stamps.set(id, stamp.slice());
+      return;
+    }
     if (known === undefined || !isMerged) {
       const isOlder = this.#isRecord && known !== undefined && compareStamps(stamp, known) < 0;
       if (!isOlder) this.stamps.set(id, stamp.slice());

@@ -400,6 +400,16 @@ export const HUNTS: readonly Hunt[] = [
     seedsMax: 30,
   },
   {
+    bug: 'added-again-unwritten',
+    bias: {
+      ...COLLECTIONS,
+      faults: [10, 16],
+      durationMs: 6000,
+      collections: { families: ['set'], ops: 150, deeds: ['add', 'add', 'remove'], againShare: 1 },
+    },
+    seedsMax: 80,
+  },
+  {
     bug: 'collection-outlives-expiry',
     bias: {
       ...COLLECTIONS,

@@ -11,7 +11,12 @@ import { Prng } from '../src/base/prng.ts';
 import type { PartLimits } from '../src/rows/parts.ts';
 import { type ChurnPlan, drawChurn, type PlanChange } from './churn-plan.ts';
 import type { ClockFaults } from './clock.ts';
-import { type CollectionBias, type CollectionRequest, drawCollectionOps } from './collection-plan.ts';
+import {
+  type CollectionBias,
+  type CollectionRequest,
+  drawAgainOps,
+  drawCollectionOps,
+} from './collection-plan.ts';
 import type { DiskProfile } from './disk.ts';
 import { ABILITIES, drawFaults, FAULT_KINDS, type FaultKind, type PlanFault } from './faults.ts';
 import type { NetworkProfile } from './network.ts';
@@ -140,11 +145,11 @@ export function churnBias(seed: number): PlanBias {
   };
 }
 
-/** In half of the runs with collections a few elements are enough for several rows. */
+/** In half of the runs with collections a few elements are enough for several rows; in two of three some are added again. */
 function drawCollections(seed: number): CollectionBias {
-  return new Prng(seed ^ 0x9a27).chance(0.5)
-    ? { parts: { headBytes: 40, partBytes: 60, standbyBytes: 100 } }
-    : {};
+  const prng = new Prng(seed ^ 0x9a27);
+  const parts = prng.chance(0.5) ? { parts: { headBytes: 40, partBytes: 60, standbyBytes: 100 } } : {};
+  return { ...parts, againShare: prng.pick([0, 0.2, 0.6]) };
 }
 
 /** The plan of a seed. */
@@ -230,11 +235,10 @@ export function drawPlan(seed: number, given?: PlanBias): Plan {
   };
   // A write waits for a few operations of the disk, and now and then for those that make room for it.
   const requestTimeoutMs = Math.max(plan.requestTimeoutMs, plan.disk.delayMeanUs / 8);
-  const more =
-    collections === undefined
-      ? []
-      : drawCollectionOps(collectionDial, { nodes, durationMs, bias: collections });
-  const ops = [...plan.ops, ...more].sort((a, b) => a.atMs - b.atMs);
+  const context = { nodes, durationMs, bias: collections ?? {} };
+  const more = collections === undefined ? [] : drawCollectionOps(collectionDial, context);
+  const again = drawAgainOps(new Prng(seed ^ 0xa9a1), more, context);
+  const ops = [...plan.ops, ...more, ...again].sort((a, b) => a.atMs - b.atMs);
   return { ...plan, ops, requestTimeoutMs };
 }
 

@@ -179,6 +179,7 @@ class Run {
       machine.disk.onEntry = (key, value) => this.#witness.entry(this.#schedule.now, key, value);
     }
     this.#workload = new Workload(this.#schedule, this.#trace, this.#cluster);
+    this.#witness.addedAgain = this.#workload.addedAgain;
     this.#nemesis = new Nemesis(this.#schedule, this.#trace, this.#cluster, plan);
     this.#churn = new Churn(
       this.#schedule,

@@ -103,6 +103,8 @@ function wordsOf({ client, plain, collection }: PlanOp): string {
 
 export class Workload {
   readonly history: OpRecord[] = [];
+  /** Requests whose elements were added again. */
+  readonly addedAgain: Set<number> = new Set();
   /** Requests under way. */
   pending = 0;
   /** When the last one was answered. */
@@ -142,6 +144,11 @@ export class Workload {
   invoke(op: PlanOp, options: InvokeOptions = {}): OpRecord | undefined {
     const machine = this.#machineFor(op.node);
     if (machine === undefined) return undefined;
+    const isAgain = op.collection?.deed === 'again';
+    const target = isAgain ? this.#targetAgain(op) : this.#targetOf(op);
+    // Who has nothing to add again reads.
+    const isIdle = isAgain && target === 0;
+    if (isAgain && !isIdle) this.addedAgain.add(target);
     const record: OpRecord = {
       id: this.history.length + 1,
       kind: op.kind,
@@ -160,8 +167,8 @@ export class Workload {
       basis: [],
       plain: op.plain === true,
       expireAt: 0,
-      collection: op.collection,
-      target: this.#targetOf(op),
+      collection: isIdle ? { ...op.collection!, deed: 'read' } : op.collection,
+      target,
       told: undefined,
       reply: 0,
       answers: 0,
@@ -185,6 +192,25 @@ export class Workload {
     if (collection?.deed !== 'remove') return 0;
     const added = this.history.filter((op) => op.key === key && op.collection?.deed.startsWith('add'));
     return added[collection.choice % added.length]?.id ?? 0;
+  }
+
+  /**
+   * Whose element is added again: one that was acknowledged. Of a sorted set mostly the last score of the member; of a set often what was
+   * removed last, which may not be known everywhere yet.
+   */
+  #targetAgain({ key, collection }: PlanOp): number {
+    const { name, choice } = collection!;
+    const isSet = familyOf(key) === 'set';
+    const ops = this.history.filter((op) => op.kind === 'collection' && op.key === key);
+    const added = ops
+      .filter((op) => op.collection!.deed === 'add' && op.outcome === 'ok')
+      .filter((op) => isSet || op.collection!.name === name)
+      .map(({ id }) => id);
+    const removed = ops
+      .map((op) => (op.collection!.deed === 'remove' ? op.target : op.told?.given[0]?.id))
+      .findLast((id) => id !== undefined && added.includes(id));
+    const likely = isSet ? removed : added.at(-1);
+    return (choice < 600 ? likely : undefined) ?? added[choice % added.length] ?? 0;
   }
 
   #machineFor(start: number): Machine | undefined {

@@ -38,6 +38,17 @@ export const COLLECTION_BUGS: readonly PlantedBug[] = [
     ],
   },
   {
+    name: 'added-again-unwritten',
+    bug: 'to add a member that is there writes nothing, so an earlier remove on the other side takes it',
+    patches: [
+      {
+        file: 'src/rows/collection.ts',
+        sound: 'if (!this.mayReaffirm) return;',
+        broken: 'return;',
+      },
+    ],
+  },
+  {
     name: 'collection-outlives-expiry',
     bug: 'a collection that begins after one expired does not say so, and the other side hands in what was in that',
     patches: [

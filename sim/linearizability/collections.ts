@@ -15,7 +15,7 @@ export interface CollectionAction {
   readonly name: string;
   /** What it adds. */
   readonly id: number;
-  /** Of a removal from a set or list: what goes. */
+  /** Of a removal from a set or list: what goes. Of `again`: what it adds. */
   readonly target: number;
   readonly told: Told | undefined;
 }
@@ -93,6 +93,8 @@ function outcomeOf(elements: readonly Element[], action: CollectionAction): Outc
     case 'add':
     case 'add-first':
       return add(elements, action);
+    case 'again':
+      return add(elements, { ...action, id: action.target });
     case 'remove':
       return remove(elements, action);
     case 'take':
@@ -126,7 +128,7 @@ export const COLLECTION: Model<Held, CollectionAction> = {
   },
   isRead: ({ deed }) => deed === 'read',
   text({ family, deed, name, id, target, told }) {
-    const what = deed === 'remove' && target > 0 ? `remove #${target}` : `${deed} ${name}`.trim();
+    const what = target > 0 ? `${deed} #${target}` : `${deed} ${name}`.trim();
     return `#${id} ${what} of a ${family}, ${told === undefined ? 'never answered' : toldText(told)}`;
   },
 };

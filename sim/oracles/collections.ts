@@ -2,7 +2,8 @@
  * P5 of collections, by what clients were told of each element:
  *
  * - *added*: what was acknowledged is there at the end, unless somebody removed it who had seen it.
- * - *removed*: what somebody saw and removed is gone for good.
+ * - *added again*: the same holds of each add of an element, though it was there: a remove that was answered before does not take it.
+ * - *removed*: what somebody saw and removed is gone for good, unless it was added again and they may not have seen that.
  * - What is shown was added by somebody, is shown once, and sizes agree with it.
  * - *order*: what was pushed to an end of a list, or added to a stream, when others were there lies beyond them for ever.
  * - *taken by two*: never under a linearizable policy, nor where nothing goes wrong.
@@ -33,6 +34,9 @@ export function judgeCollections(run: RunRecord): Finding[] {
 
 const mayHaveTaken = ({ outcome }: OpRecord): boolean => outcome !== 'fail' && outcome !== 'none';
 const isAdd = ({ collection }: OpRecord): boolean => collection!.deed.startsWith('add');
+const isAgain = ({ collection }: OpRecord): boolean => collection!.deed === 'again';
+/** The element of an add, first or not. */
+const elementOf = (op: OpRecord): number => (isAgain(op) ? op.target : op.id);
 const isTake = ({ collection }: OpRecord): boolean => collection!.deed.startsWith('take');
 const isAtRest = ({ phase, outcome }: OpRecord): boolean =>
   outcome === 'ok' && (phase === 'quorum' || phase === 'repair' || phase === 'restart');
@@ -44,6 +48,10 @@ class Judge {
   readonly #isNamed: boolean;
   readonly #isStream: boolean;
   readonly #isList: boolean;
+  /** Changes happen one after the other, and each sees those before. */
+  readonly #isSerial: boolean;
+  /** By element: who may have added it again. */
+  readonly #again: ReadonlyMap<number, readonly OpRecord[]>;
   readonly #findings: Finding[] = [];
 
   constructor(run: RunRecord, key: number, ops: readonly OpRecord[]) {
@@ -53,14 +61,16 @@ class Judge {
     this.#isNamed = family === 'hash' || family === 'sorted';
     this.#isStream = family === 'stream';
     this.#isList = family === 'list';
+    const { plan } = run;
+    this.#isSerial = isJudgedAsRegisters(plan) || (isCalm(plan) && plan.churn === undefined);
+    this.#again = Map.groupBy(ops.filter(isAgain).filter(mayHaveTaken), elementOf);
   }
 
   judge(): Finding[] {
     const { plan } = this.#run;
     for (const op of this.#ops) if (op.told !== undefined) this.#judgeShown(op);
     if (this.#isStream || this.#isList) this.#judgeOrder();
-    const isOnce = isJudgedAsRegisters(plan) || (isCalm(plan) && plan.churn === undefined);
-    if (isOnce) this.#judgeTakenOnce();
+    if (this.#isSerial) this.#judgeTakenOnce();
     if (hasWildClocks(plan)) return this.#findings;
     const isSeenByAll = plan.r + plan.w > plan.n || isMadeEqual(plan);
     if (isSeenByAll && (ABILITIES.readiness || !hasForgetful(plan))) {
@@ -80,6 +90,12 @@ class Judge {
 
   #op(id: number): OpRecord | undefined {
     return this.#run.history[id - 1];
+  }
+
+  /** All who may have added an element. */
+  #addersOf(id: number): readonly OpRecord[] {
+    const first = this.#op(id);
+    return first === undefined ? [] : [first, ...(this.#again.get(id) ?? [])];
   }
 
   /** What was shown was written, once, and is as much as is said. */
@@ -122,15 +138,21 @@ class Judge {
   }
 
   #judgeTakenOnce(): void {
-    const takers = new Map<number, OpRecord>();
+    const takers = new Map<number, readonly OpRecord[]>();
     for (const op of this.#ops) {
       if (!isTake(op)) continue;
       for (const { id } of op.told?.given ?? []) {
-        const other = takers.get(id);
-        if (other !== undefined) this.#find(`#${id} was given to ${opText(other)} and to ${opText(op)}`);
-        takers.set(id, op);
+        const all = [...(takers.get(id) ?? []), op];
+        const returns = this.#again.get(id)?.filter((again) => !this.#foundItThere(again)).length ?? 0;
+        if (all.length > 1 + returns) this.#find(`#${id} was given to ${all.map(opText).join(' and to ')}`);
+        takers.set(id, all);
       }
     }
+  }
+
+  /** Whether who added an element again was told that it was there. Of a member with a score the count does not say which score. */
+  #foundItThere({ told, target }: OpRecord): boolean {
+    return this.#isNamed ? told?.before?.some(({ id }) => id === target) === true : told?.count === 0;
   }
 
   /** What a change surely removed: its client saw it, or named it. */
@@ -141,6 +163,8 @@ class Judge {
     const ids = (elements: readonly Element[] | undefined): number[] => (elements ?? []).map(({ id }) => id);
     if (isTake(op)) return this.#isStream ? [] : ids(told.given);
     if (deed === 'clear') return ids(told.before);
+    if (this.#isNamed && deed === 'again')
+      return ids(told.before?.filter((one) => one.name === name && one.id !== target));
     if (this.#isNamed && (deed === 'add' || deed === 'remove'))
       return ids(told.before?.filter((one) => one.name === name));
     if (deed !== 'remove') return [];
@@ -155,7 +179,7 @@ class Judge {
     const isKnown = op.outcome === 'ok';
     if (deed === 'expire') return !isKnown || op.told?.count !== 0;
     if (isKnown && op.returnOrder < added.invokeOrder) return false;
-    if (this.#removedBy(op).includes(added.id)) return true;
+    if (this.#removedBy(op).includes(elementOf(added))) return true;
     const before = isKnown ? op.told?.before : undefined;
     // Whoever took something of a set or list, and was not told what, is counted in `#judgeLost`.
     if (isTake(op)) return this.#isNamed && (!isKnown || this.#standsFor(op.told!.given, added));
@@ -167,27 +191,35 @@ class Judge {
     if (deed === 'clear') return before === undefined;
     if (deed !== 'remove') return false;
     if (this.#isStream) return before === undefined;
-    return !isKnown && op.target === added.id;
+    return !isKnown && op.target === elementOf(added);
   }
 
   /** Of several values of a name that were written at once one is shown, and all go. Not if `added` had replaced what is shown. */
   #standsFor(elements: readonly Element[], added: OpRecord): boolean {
     const shown = elements.find((one) => one.name === added.collection!.name);
-    return shown !== undefined && !this.#removedBy(added).includes(shown.id);
+    if (shown === undefined) return false;
+    return !this.#removedBy(added).includes(shown.id) || this.#mayOutlast(shown.id, added);
+  }
+
+  /** Whether an element was added again by somebody whom its remover may not have seen. */
+  #mayOutlast(id: number, remover: OpRecord): boolean {
+    const isSeen = (again: OpRecord): boolean =>
+      this.#isSerial && again.outcome === 'ok' && again.returnOrder < remover.invokeOrder;
+    return this.#again.get(id)?.every(isSeen) === false;
   }
 
   /** Whether a flush may have ended it. */
   #mayBeFlushed(op: OpRecord): boolean {
     const { history, witness, floor } = this.#run;
     if (!history.some((other) => other.kind === 'flush' && mayHaveTaken(other))) return false;
-    const stamp = witness.stamps.get(op.id);
+    const stamp = witness.stamps.get(elementOf(op));
     return stamp === undefined || compareStamps(stamp, floor) <= 0;
   }
 
   #judgeLost(reads: readonly OpRecord[]): void {
     const kept = this.#ops.filter(
       (op) =>
-        isAdd(op) &&
+        (isAdd(op) || isAgain(op)) &&
         op.outcome === 'ok' &&
         !this.#mayBeFlushed(op) &&
         !this.#ops.some((other) => this.#mayRemove(other, op)),
@@ -198,10 +230,10 @@ class Judge {
     for (const read of reads) {
       const shown = read.told!.before!;
       // One that was written at the same time may be shown in its place.
-      const isShown = ({ id, collection }: OpRecord): boolean =>
-        shown.some((one) => (this.#isNamed ? one.name === collection!.name : one.id === id));
+      const isShown = (op: OpRecord): boolean =>
+        shown.some((one) => (this.#isNamed ? one.name === op.collection!.name : one.id === elementOf(op)));
       const lost = kept.filter((op) => !isShown(op));
-      if (lost.length <= takersUnheard) continue;
+      if (new Set(lost.map(elementOf)).size <= takersUnheard) continue;
       const others = lost.length === 1 ? '' : ` and ${lost.length - 1} others`;
       const text = `${opText(lost[0]!)}${others} acknowledged, removed by ${takersUnheard} at most, and ${opText(read)} (${read.phase}) found`;
       this.#find(`${text} ${elementsText(shown)}`);
@@ -212,7 +244,7 @@ class Judge {
   /** Of a collection that only grew, and that one request let expire, nothing from before is there. */
   #judgeExpired(reads: readonly OpRecord[]): void {
     const changes = this.#ops.filter((op) => mayHaveTaken(op) && op.collection!.deed !== 'read');
-    const [expiry, ...more] = changes.filter((op) => !isAdd(op));
+    const [expiry, ...more] = changes.filter((op) => !isAdd(op) && !isAgain(op));
     if (expiry?.collection?.deed !== 'expire' || more.length > 0 || expiry.told?.count !== 1) return;
     // What a flush ended takes its time with it: the next collection lasts.
     const isFlushed = ({ kind, returnOrder }: OpRecord): boolean =>
@@ -221,12 +253,14 @@ class Judge {
     const { expireAt } = expiry;
     // The time that is left begins when the command is carried out, at the latest when it is answered.
     const latest = expireAt + (expiry.returnedAt - expiry.invokedAt) / 1000;
+    const isBefore = ({ outcome, returnOrder, returnedAt }: OpRecord): boolean =>
+      outcome === 'ok' &&
+      (returnOrder <= expiry.invokeOrder || EPOCH_MS + returnedAt / 1000 < expireAt - doubtMs);
     for (const read of reads) {
       if (EPOCH_MS + read.invokedAt / 1000 < latest + doubtMs) continue;
       for (const { id } of read.told!.before!) {
         const source = this.#op(id)!;
-        const isBefore = EPOCH_MS + source.returnedAt / 1000 < expireAt - doubtMs;
-        if (source.outcome !== 'ok' || (source.returnOrder > expiry.invokeOrder && !isBefore)) continue;
+        if (!this.#addersOf(id).every(isBefore)) continue;
         this.#find(
           `${opText(read)} (${read.phase}) found the element of ${opText(source)}, which expired with all others`,
         );
@@ -241,14 +275,15 @@ class Judge {
       -1,
     );
     const removers = new Map<number, OpRecord>();
-    for (const op of this.#ops) for (const id of this.#removedBy(op)) removers.set(id, op);
+    for (const op of this.#ops)
+      for (const id of this.#removedBy(op)) if (!this.#mayOutlast(id, op)) removers.set(id, op);
     for (const read of reads) {
       for (const { id } of read.told!.before!) {
         const remover = removers.get(id);
         if (remover !== undefined)
           this.#find(`${opText(read)} (${read.phase}) found #${id}, which ${opText(remover)} had removed`);
-        const source = this.#op(id);
-        if (source?.outcome === 'ok' && source.returnOrder < lastFlush)
+        const adders = this.#addersOf(id);
+        if (adders.length > 0 && adders.every((op) => op.outcome === 'ok' && op.returnOrder < lastFlush))
           this.#find(
             `${opText(read)} (${read.phase}) found #${id}, which was added before a flush that answered ok`,
           );
@@ -266,7 +301,9 @@ class Judge {
     );
     const gone = before.filter(({ id }) => !isOpen && !after.some((one) => one.id === id));
     const come = after.filter(
-      ({ id }) => this.#op(id)?.outcome !== 'unknown' && !before.some((one) => one.id === id),
+      ({ id }) =>
+        this.#addersOf(id).every(({ outcome }) => outcome !== 'unknown') &&
+        !before.some((one) => one.id === id),
     );
     if (gone.length + come.length === 0) return;
     this.#find(
