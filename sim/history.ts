@@ -230,8 +230,9 @@ export class Witness {
     const known = this.stamps.get(id);
     const isMerged = this.merged.has(id);
     if (!this.#isRecord) this.merged.add(id);
-    if (known !== undefined && this.addedAgain.has(id)) {
-      if (compareStamps(stamp, known) < 0) this.stamps.set(id, stamp.slice());
+    if (this.addedAgain.has(id)) {
+      // What was added and removed in one round was never stored: then no stamp is that of the first add.
+      if (known !== undefined && compareStamps(stamp, known) < 0) this.stamps.set(id, stamp.slice());
       return;
     }
     if (known === undefined || !isMerged) {

@@ -60,7 +60,7 @@ function isSame(family: Family, told: readonly Element[], elements: readonly Ele
 
 function add(elements: readonly Element[], { family, deed, name, id }: CollectionAction): Outcome {
   const isNamed = family === 'hash' || family === 'sorted';
-  const others = isNamed ? elements.filter((one) => one.name !== name) : elements;
+  const others = elements.filter((one) => (isNamed ? one.name !== name : one.id !== id));
   const own = { name: isNamed ? name : '', id };
   const after = sorted(family, deed === 'add-first' ? [own, ...others] : [...others, own]);
   if (family === 'stream') return { after, given: [], count: undefined };
