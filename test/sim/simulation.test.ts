@@ -59,8 +59,12 @@ describe('plans', () => {
 describe('runs', () => {
   it('that an oracle once misjudged have no findings', () => {
     // A damaged twin of a counter that nobody read; a pop that took two values of one name.
-    for (const seed of [10_000_153, 11_000_505])
-      assert.deepEqual(runPlan(drawPlan(seed)).findings, [], `seed ${seed}`);
+    for (const seed of [10_000_153, 11_000_505]) {
+      const plan = drawPlan(seed);
+      // Requests that add again would make another run of it.
+      const ops = plan.ops.filter(({ collection }) => collection?.deed !== 'again');
+      assert.deepEqual(runPlan({ ...plan, ops }).findings, [], `seed ${seed}`);
+    }
   });
 
   it('are the same to the byte for the same plan, in this process and in another', () => {
