@@ -22,7 +22,7 @@ import {
   siblingsFields,
 } from './info-status.ts';
 import type { KeyFigures } from './key-sample.ts';
-import { keyspaceFields } from './keyspace.ts';
+import { type Keyspace, keyspaceFields } from './keyspace.ts';
 import { REDIS_VERSION } from './versions.ts';
 
 /** What several sections show: found out once a call, by the first that asks for it. Clients that connect again all send INFO. */
@@ -272,23 +272,37 @@ function info(call: Call): void {
     if (isAll || (usual && isUsual) || asked.has(name))
       parts.push(sectionText(title, make(call.context, figures)));
   }
-  const { keyCount, otherDatabases } = call.context.statistics;
-  const reply = (): void => call.reply(new VerbatimReply(parts.join('\r\n')));
+  const reply = (keyspace?: Keyspace): void => {
+    if (keyspace !== undefined) parts.push(sectionText('Keyspace', keyspaceFields(keyspace)));
+    call.reply(new VerbatimReply(parts.join('\r\n')));
+  };
+  if (asked.has('keyspace') || isAll || isUsual) findKeyspace(call, asked.has('keyspace'), reply);
+  else reply();
+}
+
+/** Who asks for it by name waits for it; who asks for everything, as monitors and clients that connect do, must not hold up others. */
+function findKeyspace(call: Call, isNamed: boolean, reply: (keyspace?: Keyspace) => void): void {
+  const { context } = call;
+  const { keyCount, otherDatabases, lastLook } = context.statistics;
+  // Programs in database 0 may rely on an exact count of few keys.
+  const kept = isNamed || call.session.database === 0 ? undefined : lastLook.take(call.node.monotonic());
+  if (kept !== undefined) {
+    reply(kept);
+    return;
+  }
+  const looked = lastLook.begin(context);
   const answer = (keys: KeyFigures): void => {
-    otherDatabases.ask(call.context, (others) => {
-      parts.push(sectionText('Keyspace', keyspaceFields(new Map([[0, keys], ...others]))));
-      reply();
+    otherDatabases.ask(context, (others) => {
+      const keyspace = new Map([[0, keys], ...others]);
+      looked(keyspace);
+      reply(keyspace);
     });
   };
-
-  // Who asks for it by name waits for it; who asks for everything, as monitors do, must not hold up others.
-  if (asked.has('keyspace')) {
-    keyCount.figures(call.context, call.requestOptions, (keys) =>
+  if (isNamed) {
+    keyCount.figures(context, call.requestOptions, (keys) =>
       keys instanceof CodedError ? call.fail(keys) : answer(keys),
     );
-  } else if (isAll || isUsual) {
-    keyCount.estimate(call.context, (keys) => (keys === undefined ? reply() : answer(keys)));
-  } else reply();
+  } else keyCount.estimate(context, (keys) => (keys === undefined ? reply() : answer(keys)));
 }
 
 function sectionText(title: string, fields: readonly Field[]): string {

@@ -56,7 +56,8 @@ export function sampleKeys(
     if (database > 0) return databaseSlot(database) * placesPerSlot + part;
     return Math.floor((part / 2 ** 32) * SLOT_COUNT) * placesPerSlot;
   };
-  look(isWhole ? 0 : somewhere());
+  if (keys === 0) readAll(sources, keys, [], done);
+  else look(isWhole ? 0 : somewhere());
 }
 
 function readAll(

@@ -8,10 +8,46 @@ import { type KeyFigures, type KeySources, sampleKeys } from './key-sample.ts';
 /** INFO waits no longer for a count that somebody does not answer, milliseconds. */
 const patienceMs = 250;
 
+/** A look at all databases that took longer, milliseconds, is good for so many times as long as it took. */
+const slowLookMs = 10;
+const keptFactor = 20;
+
 /** Figures by database. */
 export type Keyspace = ReadonlyMap<number, KeyFigures>;
 
 type Told = (keyspace: Keyspace) => void;
+
+/**
+ * The last look at all databases, while it is good. A look walks over the tombstones of deleted keys too, which a queue leaves by the
+ * thousand, and clients ask INFO at each connect, BullMQ twice.
+ */
+export class LastLook {
+  #kept: { readonly keyspace: Keyspace; until: number } | undefined;
+  #flushes = 0;
+
+  /** Undefined where the caller is to look; those after it are told the old one meanwhile. @param now monotonic milliseconds */
+  take(now: number): Keyspace | undefined {
+    const kept = this.#kept;
+    if (kept === undefined || now < kept.until) return kept?.keyspace;
+    kept.until = now + patienceMs;
+    return undefined;
+  }
+
+  /** Call when a look begins, and what it gives when the look is over. */
+  begin({ node }: KeySources): Told {
+    const [from, flushes] = [node.monotonic(), this.#flushes];
+    return (keyspace) => {
+      const now = node.monotonic();
+      const isKept = now - from > slowLookMs && flushes === this.#flushes;
+      this.#kept = isKept ? { keyspace, until: now + (now - from) * keptFactor } : undefined;
+    };
+  }
+
+  flushed(): void {
+    this.#flushes++;
+    this.#kept = undefined;
+  }
+}
 
 /** Databases 1 to 15, looked at once for all who ask while the look before is under way. */
 export class OtherDatabases {

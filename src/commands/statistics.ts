@@ -7,7 +7,7 @@ import { Histogram } from '../base/histogram.ts';
 import { Activity } from './activity.ts';
 import { KeyCount } from './key-count.ts';
 import type { KeyUsage } from './key-usage.ts';
-import { OtherDatabases } from './keyspace.ts';
+import { LastLook, OtherDatabases } from './keyspace.ts';
 import { LatencyEvents } from './latency-events.ts';
 import { CallLog } from './slow-log.ts';
 
@@ -44,6 +44,7 @@ export class Statistics {
   outputPerSecond = 0;
   readonly keyCount: KeyCount = new KeyCount();
   readonly otherDatabases: OtherDatabases = new OtherDatabases();
+  readonly lastLook: LastLook = new LastLook();
   readonly slowLog: CallLog = new CallLog(slowMicroseconds);
   readonly largeRequests: CallLog = new CallLog(largeBytes);
   readonly largeReplies: CallLog = new CallLog(largeBytes);

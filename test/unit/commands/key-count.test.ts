@@ -91,6 +91,45 @@ describe('the number of keys', () => {
     assert.ok(first <= 3 * (counts - first), `${first} counts for 100, ${counts - first} for one`);
   });
 
+  it('is not counted anew for each client of a queue that connects, where that is slow', () => {
+    let looks = 0;
+    let tookMs = 50;
+    class SlowNode extends FakeNode {
+      override countDatabase(...[database, options, done]: Parameters<FakeNode['countDatabase']>): void {
+        if (database === 1) {
+          looks++;
+          this.now += tookMs;
+        }
+        super.countDatabase(database, options, done);
+      }
+    }
+    const node = new SlowNode();
+    const { client, dispatcher, facts } = fakeServer(node);
+    const queue = new FakeClient(dispatcher, facts);
+    queue.ask('select 1');
+    queue.ask('set a v');
+    for (let i = 0; i < 10; i++) assert.match(queue.ask('info'), /db1:keys=1,/);
+    assert.equal(looks, 1);
+    queue.ask('set b v');
+    assert.match(queue.ask('info keyspace'), /db1:keys=2,/, 'by name it is counted');
+    queue.ask('set c v');
+    assert.match(client.ask('info'), /db1:keys=3,/, 'and in database 0');
+    queue.ask('set d v');
+    node.now += 20 * tookMs;
+    assert.match(queue.ask('info'), /db1:keys=4,/, 'and after a while');
+    tookMs = 1;
+    queue.ask('flushdb');
+    assert.doesNotMatch(queue.ask('info'), /db1:/, 'and after a flush');
+    queue.ask('set a v');
+    assert.match(queue.ask('info'), /db1:keys=1,/, 'and where that is quick');
+  });
+
+  it('is not followed by a scan for a sample where there are none', () => {
+    const node = new FakeNode();
+    node.scan = () => assert.fail('scanned');
+    assert.match(fakeServer(node).client.ask('info'), /# Keyspace\|/);
+  });
+
   it('is left out where somebody does not answer', () => {
     const node = new FullNode();
     const { client, facts } = fakeServer(node);
