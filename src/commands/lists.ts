@@ -126,8 +126,12 @@ function linsert({ args }: Call, list: Collection): RespValue {
 function lrem({ args }: Call, list: Collection): RespValue {
   const count = clampedIntegerOf(args[2]!);
   expectKind(list, KIND_LIST);
-  const equal = list.names().filter((name) => equalBytes(list.get(name)!.value, args[3]!));
-  const gone = count < 0 ? equal.slice(count) : equal.slice(0, count === 0 ? equal.length : count);
+  const names = count < 0 ? list.names().reverse() : list.names();
+  const gone: ByteString[] = [];
+  // No further than needed: each value of a large list is read from its part.
+  for (const name of names) {
+    if (equalBytes(list.get(name)!.value, args[3]!) && gone.push(name) === Math.abs(count)) break;
+  }
   for (const name of gone) list.delete(name);
   return gone.length;
 }

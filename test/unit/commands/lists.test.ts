@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { Collection } from '../../../src/rows/collection.ts';
 import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 
@@ -63,4 +64,15 @@ it('a name that is too long is refused', () => {
     assert.match(client.ask(command), /^-ERR a field, member or position of 65001 bytes/);
   }
   assert.equal(client.ask('exists h s z'), ':0|');
+});
+
+it('LREM with a count looks no further than to the last element it removes', (test) => {
+  const { client } = fakeServer(new FakeNode());
+  client.ask(`rpush l a b a ${'x '.repeat(100)}a b a`);
+  const { mock } = test.mock.method(Collection.prototype, 'get');
+  assert.equal(client.ask('lrem l 2 a'), ':2|');
+  assert.equal(client.ask('lrem l -1 b'), ':1|');
+  assert.equal(mock.callCount(), 5);
+  assert.equal(client.ask('lindex l 0'), '$1|b|');
+  assert.equal(client.ask('lrem l 0 a'), ':2|');
 });
