@@ -285,24 +285,25 @@ function findKeyspace(call: Call, isNamed: boolean, reply: (keyspace?: Keyspace)
   const { context } = call;
   const { keyCount, otherDatabases, lastLook } = context.statistics;
   // Programs in database 0 may rely on an exact count of few keys.
-  const kept = isNamed || call.session.database === 0 ? undefined : lastLook.take(call.node.monotonic());
+  const kept = isNamed || call.session.database === 0 ? undefined : lastLook.slow;
   if (kept !== undefined) {
     reply(kept);
-    return;
+    if (!lastLook.isDue(context.node.monotonic())) return;
   }
   const looked = lastLook.begin(context);
-  const answer = (keys: KeyFigures): void => {
-    otherDatabases.ask(context, (others) => {
-      const keyspace = new Map([[0, keys], ...others]);
-      looked(keyspace);
-      reply(keyspace);
-    });
+  const end = (keyspace?: Keyspace): void => {
+    looked(keyspace);
+    if (kept === undefined) reply(keyspace);
   };
-  if (isNamed) {
-    keyCount.figures(context, call.requestOptions, (keys) =>
-      keys instanceof CodedError ? call.fail(keys) : answer(keys),
-    );
-  } else keyCount.estimate(context, (keys) => (keys === undefined ? reply() : answer(keys)));
+  const counted = (keys: KeyFigures | CodedError | undefined): void => {
+    if (keys instanceof CodedError) {
+      looked();
+      call.fail(keys);
+    } else if (keys === undefined) end();
+    else otherDatabases.ask(context, (others) => end(new Map([[0, keys], ...others])));
+  };
+  if (isNamed) keyCount.figures(context, call.requestOptions, counted);
+  else keyCount.estimate(context, counted);
 }
 
 function sectionText(title: string, fields: readonly Field[]): string {

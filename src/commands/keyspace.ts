@@ -8,9 +8,10 @@ import { type KeyFigures, type KeySources, sampleKeys } from './key-sample.ts';
 /** INFO waits no longer for a count that somebody does not answer, milliseconds. */
 const patienceMs = 250;
 
-/** A look at all databases that took longer, milliseconds, is good for so many times as long as it took. */
+/** A look at all databases that takes longer is slow, milliseconds. */
 const slowLookMs = 10;
-const keptFactor = 20;
+/** The pause after a look is so many times as long as it took: looking takes a twentieth of the time. */
+const pauseFactor = 19;
 
 /** Figures by database. */
 export type Keyspace = ReadonlyMap<number, KeyFigures>;
@@ -18,34 +19,37 @@ export type Keyspace = ReadonlyMap<number, KeyFigures>;
 type Told = (keyspace: Keyspace) => void;
 
 /**
- * The last look at all databases, while it is good. A look walks over the tombstones of deleted keys too, which a queue leaves by the
+ * The last look at all databases, if that was slow. A look walks over the tombstones of deleted keys too, which a queue leaves by the
  * thousand, and clients ask INFO at each connect, BullMQ twice.
  */
 export class LastLook {
-  #kept: { readonly keyspace: Keyspace; until: number } | undefined;
+  slow: Keyspace | undefined = undefined;
+  /** Monotonic milliseconds. */
+  #dueAt = 0;
+  #underWay = 0;
   #flushes = 0;
 
-  /** Undefined where the caller is to look; those after it are told the old one meanwhile. @param now monotonic milliseconds */
-  take(now: number): Keyspace | undefined {
-    const kept = this.#kept;
-    if (kept === undefined || now < kept.until) return kept?.keyspace;
-    kept.until = now + patienceMs;
-    return undefined;
+  isDue(now: number): boolean {
+    return this.#underWay === 0 && now >= this.#dueAt;
   }
 
-  /** Call when a look begins, and what it gives when the look is over. */
-  begin({ node }: KeySources): Told {
+  /** Call when a look begins, and what it gives when the look is over: with nothing if it failed. */
+  begin({ node }: KeySources): (keyspace?: Keyspace) => void {
     const [from, flushes] = [node.monotonic(), this.#flushes];
+    this.#underWay++;
     return (keyspace) => {
       const now = node.monotonic();
-      const isKept = now - from > slowLookMs && flushes === this.#flushes;
-      this.#kept = isKept ? { keyspace, until: now + (now - from) * keptFactor } : undefined;
+      this.#underWay--;
+      this.#dueAt = now + (now - from) * pauseFactor;
+      if (now - from <= slowLookMs) this.slow = undefined;
+      else if (keyspace !== undefined && flushes === this.#flushes) this.slow = keyspace;
     };
   }
 
-  flushed(): void {
+  /** @param database all if left out */
+  flushed(database: number | undefined): void {
     this.#flushes++;
-    this.#kept = undefined;
+    this.slow &&= new Map([...this.slow].filter(([other]) => database !== undefined && other !== database));
   }
 }
 

@@ -38,7 +38,7 @@ function flush(call: Call, database: number | undefined): void {
     call.requestOptions,
     (error) => {
       call.context.statistics.keyCount.flushed();
-      call.context.statistics.lastLook.flushed();
+      call.context.statistics.lastLook.flushed(database);
       if (error !== undefined) call.fail(error);
       else call.reply(OK);
     },

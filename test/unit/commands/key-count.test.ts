@@ -116,12 +116,16 @@ describe('the number of keys', () => {
     assert.match(client.ask('info'), /db1:keys=3,/, 'and in database 0');
     queue.ask('set d v');
     node.now += 20 * tookMs;
-    assert.match(queue.ask('info'), /db1:keys=4,/, 'and after a while');
-    tookMs = 1;
+    assert.match(queue.ask('info'), /db1:keys=3,/, 'nobody waits for the next count');
+    assert.match(queue.ask('info'), /db1:keys=4,/);
     queue.ask('flushdb');
-    assert.doesNotMatch(queue.ask('info'), /db1:/, 'and after a flush');
+    assert.doesNotMatch(queue.ask('info'), /db1:/, 'what was flushed is gone');
+    assert.equal(looks, 4);
+    node.now += 20 * tookMs;
+    tookMs = 1;
+    queue.ask('info');
     queue.ask('set a v');
-    assert.match(queue.ask('info'), /db1:keys=1,/, 'and where that is quick');
+    assert.match(queue.ask('info'), /db1:keys=1,/, 'it is exact again once counting is quick');
   });
 
   it('is not followed by a scan for a sample where there are none', () => {
