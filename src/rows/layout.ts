@@ -11,7 +11,7 @@ import { Expiring } from './expiring.ts';
 import { KIND_SET, KIND_SORTED_SET, letterOf } from './names.ts';
 import { type Entry, type NamedValue, Part, seriesOf } from './part.ts';
 import { bytesOfEntry, type PartLimits, Parts, type SeriesDigests } from './parts.ts';
-import { compareRowStamp, type Row, rowStamp, STAMP_NONE, type Stamp } from './row.ts';
+import { compareRowStamp, compareStamps, type Row, rowStamp, STAMP_NONE, type Stamp } from './row.ts';
 import { compareNamed, findInRow, type RowVersions, type Version, versionsOfRow } from './siblings.ts';
 
 const noValue: NamedValue = { value: new Uint8Array(0), expireAt: 0 };
@@ -93,8 +93,13 @@ export class Layout {
   valueOf({ name, value, part }: Entry): NamedValue {
     if (typeof value === 'object') return value;
     if (typeof value === 'number') return valueOfScore(value);
+    const own = letterOf(this.kind) + name;
+    // Who goes from value to value does not have the row fetched and checked for each.
+    const isRead = lastRead?.part === part && compareStamps(lastRead!.stamp, part!.stamp) === 0;
+    const known = isRead ? lastRead!.values?.get(own) : undefined;
+    if (known !== undefined) return known.value;
     const row = this.#rowAt(part!);
-    const found = row === undefined ? undefined : readNamed(part!, row, letterOf(this.kind) + name);
+    const found = row === undefined ? undefined : readNamed(part!, row, own);
     return found === undefined ? this.#lost() : found.value;
   }
 

@@ -98,6 +98,18 @@ describe('a collection that follows what others write', () => {
     });
   }
 
+  test('fetches the row of a part twice at most for all its values', () => {
+    const rows = Rows.filled(KIND_LIST);
+    const kept = rows.open();
+    let fetched = 0;
+    kept.readParts((element) => {
+      fetched++;
+      return rows.rows.get(rowKey + element);
+    });
+    assert.deepEqual(kept.pairs(), rows.open().pairs());
+    assert.ok(fetched > 0 && fetched <= 2 * rows.rows.size, `${fetched} times for ${rows.rows.size} rows`);
+  });
+
   test('looks at no field that expires before its time', (context) => {
     const rows = Rows.filled(KIND_HASH);
     rows.write((collection) => {
