@@ -388,6 +388,8 @@ test('a hostile peer: the node never throws, answers every request once, and lea
       // Whoever gets a row looks into it.
       if (calls[0]!.error === undefined) textOf(calls[0]!.value);
     }
+    // Votes wait so long for a flush that was only announced.
+    cluster.advance(600, 50);
     const { framesDamaged, requestsInFlight } = cluster.node('n1').figures();
     assert.ok(framesDamaged > 0, 'damage is counted');
     assert.equal(cluster.seat('n1').resets.length >= framesDamaged, true, 'and the pipe starts over');

@@ -347,7 +347,9 @@ export class FakeNode implements NodeApi {
     const states: Map<RowKey, KeyState> = new Map();
     const context = {
       limits: { ...NODE_LIMITS_DEFAULT, pairBytesMax: this.pairBytesMax },
-      replica: { flushes: { of: () => STAMP_NONE }, held: () => undefined },
+      topology: { members: [{}] },
+      n: 1,
+      replica: { flushes: { of: () => STAMP_NONE }, held: () => undefined, isFlushed: () => false },
       siblings: { watch: { read: () => {} } },
       identity: { hlc: this.#hlc, actor: this.actor },
       collections: {
