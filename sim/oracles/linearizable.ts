@@ -174,13 +174,17 @@ function judgeUpdates(name: string, ops: readonly OpRecord[], flushes: readonly 
   const half = ops.find(({ outcome, reply }) => outcome === 'ok' && reply === HALF_SEEN);
   if (half !== undefined) return [{ oracle: 'P6', text: `${opText(half)} found half of a transaction` }];
   if (ops.filter(({ kind, outcome }) => kind !== 'read' && isOpen(outcome)).length > unknownMax) return [];
+  // Values that nobody read are all the same to the others: so the search need not try their orders.
+  const read = new Set(ops.filter(({ kind }) => kind === 'read').map(({ seen }) => seen));
   const actions = [...ops, ...flushes].flatMap((op): Operation<UpdateAction>[] => {
     const { kind, outcome, reply, id } = op;
     if (outcome === 'fail' || outcome === 'none') return [];
     const isTold = outcome === 'ok';
     if (kind === 'incr') return [timed(op, { kind: 'increment', by: 1, result: isTold ? reply : undefined })];
+    const value = read.has(id) ? id : 'unread';
+    if (kind === 'write') return [timed(op, { kind: 'write', value })];
     if (kind !== 'setnx') return [asOperation(op) ?? []].flat();
-    return [timed(op, { kind: 'set-if-missing', value: id, result: isTold ? reply === 1 : undefined })];
+    return [timed(op, { kind: 'set-if-missing', value, result: isTold ? reply === 1 : undefined })];
   });
   return findingsOf(name, judgeKey(name, UPDATES, actions, undefined, placeText));
 }
