@@ -253,7 +253,7 @@ export class FlushFlight extends Flight implements StoredWaiter {
     const holders = this.#storedBy.length + (this.#storedHere === true ? 1 : 0);
     const awaited = this.#waiting.length + (this.#storedHere === undefined ? 1 : 0);
     if (holders >= this.#needed) this.#isEnough = true;
-    // Who leads a slot stamps its writes without asking anybody: whoever can hear of the flush has heard of it when it is over.
+    // The other live members are waited for: one that has not heard of it may stamp a write below it, unless the key is linearizable.
     if (this.#isEnough && this.#waiting.length === 0) this.#answer(undefined);
     else if (holders + awaited < this.#needed) {
       const message =

@@ -1,10 +1,10 @@
 /**
  * What a request that knows one value a key makes of one that may have several: reads and updates of Redis
- * commands, and the expiry that a policy gives to what is written without one.
+ * commands, the flush that they go by, and the expiry that a policy gives to what is written without one.
  */
 
 import { CodedError } from '../../base/errors.ts';
-import { isLinearizable, type Policy } from '../../coordinator/policy.ts';
+import type { Policy } from '../../coordinator/policy.ts';
 import { encodeContext } from '../../rows/context.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Row, RowBody, Stamp } from '../../rows/row.ts';
@@ -12,6 +12,7 @@ import { encodeRow, isRowLive, KIND_TOMBSTONE, STAMP_NONE } from '../../rows/row
 import { isSiblingsRow, liveVersions, versionsOfRow } from '../../rows/siblings.ts';
 import type { Versions } from '../api/api.ts';
 import type { NodeContext } from '../shared/context.ts';
+import { isSerial } from '../shared/unsafe-updates.ts';
 
 export function isSiblingsPolicy(policy: Policy): boolean {
   return policy.conflicts === 'siblings';
@@ -27,8 +28,8 @@ export function flushShown(
   row: Row | undefined,
   policy: Policy,
 ): Stamp {
-  const isBefore = row !== undefined && replica.isFlushed(rowKey, row) && isLinearizable(policy, n);
-  return isBefore && !isSiblingsPolicy(policy) ? STAMP_NONE : replica.flushes.of(rowKey);
+  const isBefore = row !== undefined && replica.isFlushed(rowKey, row) && isSerial(policy, n);
+  return isBefore ? STAMP_NONE : replica.flushes.of(rowKey);
 }
 
 /**
