@@ -106,6 +106,8 @@ export class Connection implements SessionLink, ReplySink {
   #inputEnded = false;
   /** When our end was closed and the peer was left to hang up; 0 before. */
   #endedAt = 0;
+  /** The socket is closed. The session may have ended before. */
+  #gone = false;
   /** Since when the client has not shown the password. */
   #unauthenticatedSince: number;
   /**
@@ -176,7 +178,7 @@ export class Connection implements SessionLink, ReplySink {
 
   /** Closes it for a reason of ours, which is counted and logged. */
   cut(event: string, fields: LogFields = {}): void {
-    if (this.session.closed) return;
+    if (this.#gone) return;
     this.#host.statistics.connectionsCut++;
     this.#log('warn', event, fields);
     this.#destroy();
@@ -515,7 +517,7 @@ export class Connection implements SessionLink, ReplySink {
   }
 
   #account(): void {
-    const bytes = this.session.closed ? 0 : this.#parser.bufferedBytes + this.outputBytesQueued;
+    const bytes = this.#gone ? 0 : this.#parser.bufferedBytes + this.outputBytesQueued;
     const difference = bytes - this.#bufferedBytes;
     if (difference === 0) return;
     this.#bufferedBytes = bytes;
@@ -524,9 +526,12 @@ export class Connection implements SessionLink, ReplySink {
 
   // The end.
 
-  /** All replies are written: ends our side, and gives the peer a little time to read them. */
+  /**
+   * All replies are written: ends our side, and gives the peer a little time to read them. The session ends first, so that who
+   * sees the end of the connection no longer counts as a subscriber, or as one who is told for another.
+   */
   #end(): void {
-    if (this.#endedAt > 0) return;
+    this.session.end();
     this.#closing = true;
     this.#endedAt = performance.now();
     this.#socket.end();
@@ -542,7 +547,8 @@ export class Connection implements SessionLink, ReplySink {
   }
 
   #onClose(): void {
-    if (this.session.closed) return;
+    if (this.#gone) return;
+    this.#gone = true;
     this.session.end();
     this.#closing = true;
     this.#messages = [];

@@ -371,6 +371,25 @@ test('a connection that was told goodbye and does not hang up is closed', () =>
     client.socket.destroy();
   }));
 
+test('who was told goodbye has no session any more, and gets its replies however late it hangs up', () =>
+  withServer({ limits: { lingerMs: 600_000 } }, async ({ port, server, executor }) => {
+    const client = await RawClient.connect(port);
+    client.socket.allowHalfOpen = true;
+    client.send(command('HOLD', 'a') + command('QUIT'));
+    await until(() => executor.names.length === 2, 'QUIT arrived');
+    const { session } = executor.held[0]!;
+    executor.release('a');
+    await client.expect('+a\r\n+OK\r\n');
+    await client.expectClosed();
+    assert.equal(session.closed, true);
+    assert.deepEqual([...server.sessions()], []);
+    session.link.push(new Uint8Array(1));
+    await delay(20);
+    assert.equal(server.connectionCount, 1, 'it is left to hang up');
+    client.socket.end();
+    await until(() => server.connectionCount === 0, 'it is gone');
+  }));
+
 test('the figures count bytes, commands, connections and latency', () =>
   withServer({}, async ({ connect, server, executor }) => {
     const client = await connect();
