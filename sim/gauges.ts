@@ -5,6 +5,7 @@
  * too.
  */
 
+import { COMPARISONS_MAX } from '../src/node/recovery/rebuild.ts';
 import type { Machine } from './cluster.ts';
 import type { Plan } from './plan.ts';
 
@@ -21,7 +22,9 @@ export function overLimits(machine: Machine, plan: Plan): string[] {
   // of parts.
   if (plan.parts === undefined) check('requests in flight', requestsInFlight, 2 * plan.requestsMax);
   // The table of flights has a limit of its own (`src/node/shared/flights.ts`); queued updates come on top, each with a read, a ballot and a record.
-  check('flights', requestsInFlight + writesUnsettled, (flightsFactor + 4) * plan.requestsMax);
+  // So does the rebuild, which fetches the redo records of each partition that it compares.
+  const flightsMax = (flightsFactor + 4) * plan.requestsMax + COMPARISONS_MAX;
+  check('flights', requestsInFlight + writesUnsettled, flightsMax);
   // A status is dear: it is asked for when all hints together are beyond the limit of one member's.
   if (hintBytes <= plan.upkeep.hintBytesMax) return over;
   const { hints } = node.status();

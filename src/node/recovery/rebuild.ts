@@ -51,7 +51,7 @@ export interface Move {
 }
 
 /** Partitions compared at a time: as many as anti-entropy has sessions for. */
-const underwayMax = 24;
+export const COMPARISONS_MAX = 24;
 /** Levels are judged anew this often, milliseconds: somebody who was waited for may have gone. */
 const judgeEveryMs = 250;
 /** After a comparison failed its peer is left alone for so long, milliseconds. */
@@ -69,7 +69,7 @@ export class Rebuild {
   movesListed = 0;
   /** All members know the epoch in force. */
   #mayMove = false;
-  /** Partitions being compared. */
+  /** Partitions being compared, those of an earlier round too: they cost the same until they end. */
   readonly #underway: Set<number> = new Set();
   readonly #retryAt: Map<NodeId, number> = new Map();
   /** Raised with each loss: what was under way before counts for nothing. */
@@ -179,7 +179,6 @@ export class Rebuild {
   restart(): void {
     this.#round++;
     this.#levels = new Map();
-    this.#underway.clear();
     this.#retryAt.clear();
     this.#listMoves();
     this.rows = 0;
@@ -231,7 +230,7 @@ export class Rebuild {
     this.#mayMove = this.moves.size > 0 && doAllKnowEpoch(this.#context);
     if (!isLost && !this.#mayMove) return;
     for (const partition of isLost ? this.partitions : this.moves.keys()) {
-      if (this.#underway.size >= underwayMax) return;
+      if (this.#underway.size >= COMPARISONS_MAX) return;
       if (!this.#underway.has(partition)) this.#begin(partition, now);
     }
   }
@@ -252,8 +251,8 @@ export class Rebuild {
     this.#underway.add(partition);
     const round = this.#round;
     const done = (error: CodedError | undefined, compared: Compared | undefined): void => {
-      if (round !== this.#round) return;
       this.#underway.delete(partition);
+      if (round !== this.#round) return;
       const at = this.#context.now();
       // What came stays, also where the comparison that was to prove it failed.
       if (compared !== undefined) this.#count(compared, owner !== undefined);

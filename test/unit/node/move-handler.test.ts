@@ -9,7 +9,7 @@ import { CodedError } from '../../../src/base/errors.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
 import { MoveHandler } from '../../../src/node/moves/move-handler.ts';
 import { movesTo } from '../../../src/node/recovery/move-plan.ts';
-import { Rebuild } from '../../../src/node/recovery/rebuild.ts';
+import { COMPARISONS_MAX, Rebuild } from '../../../src/node/recovery/rebuild.ts';
 import { OrphanMarks } from '../../../src/node/repair/orphan-marks.ts';
 import type { CompareDone, CompareHow } from '../../../src/node/repair/repair-work.ts';
 import type { NodeContext } from '../../../src/node/shared/context.ts';
@@ -277,6 +277,20 @@ describe('a node that gains partitions', () => {
     assert.deepEqual(mover.answerAll().toSorted(), pairs.toSorted());
     assert.equal(mover.handler.isSettled, true);
     assert.equal(mover.readiness.isFull, true);
+  });
+
+  it('begins no more comparisons than its limit though the disk is lost again, and counts none from before', () => {
+    const mover = new Mover('e', joining);
+    mover.tick();
+    assert.equal(mover.asked.length, COMPARISONS_MAX);
+    for (let losses = 0; losses < 3; losses++) {
+      mover.readiness.lose('lost', mover.rebuild.partitions, 0);
+      mover.rebuild.restart();
+      mover.tick();
+      assert.equal(mover.asked.length, COMPARISONS_MAX);
+    }
+    for (const { done } of mover.asked.splice(0)) done(undefined, nothing);
+    assert.deepEqual(mover.answerAll().toSorted(), pairsOf(joining, 'e').toSorted());
   });
 
   it('passes over an owner that is away, names it, and is not settled before it came', () => {
