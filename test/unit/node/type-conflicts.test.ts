@@ -71,6 +71,18 @@ describe('a conflict of types', () => {
     assert.deepEqual(conflicts(), [0, 0, 0]);
   });
 
+  it('is assumed where a collection was deleted and a string set while a replica was away: it gets the same two rows', () => {
+    const { cluster, write, conflicts } = begin();
+    write('n1', 'SADD k a');
+    cluster.isolate('n3');
+    write('n1', 'DEL k', 'SET k 1');
+    cluster.advance(3000, 100);
+    cluster.healAll();
+    cluster.advance(5000, 100);
+    assert.deepEqual(cluster.stored('n3', cluster.keyOf('n1')), cluster.stored('n1', cluster.keyOf('n1')));
+    assert.deepEqual(conflicts(), [0, 0, 1]);
+  });
+
   it('is found where a collection gives way to a string that comes late', () => {
     const { cluster, write, conflicts } = begin();
     cluster.isolate('n1');
