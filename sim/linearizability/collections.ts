@@ -113,6 +113,20 @@ function outcomeOf(elements: readonly Element[], action: CollectionAction): Outc
   }
 }
 
+/**
+ * Each entry of a stream is added once, at the end, and entries go from the front. So what a later look finds of those that are there now
+ * is the end of them, and stands at its beginning. Only streams need this: nothing in the reply to an add tells its place.
+ */
+function mayFitLater(state: Held): (action: CollectionAction) => boolean {
+  const now = elementsOf(state).map(({ id }) => id);
+  return ({ family, told }) => {
+    if (family !== 'stream' || told?.before === undefined) return true;
+    const later = told.before;
+    const kept = later.filter(({ id }) => now.includes(id)).length;
+    return now.slice(now.length - kept).every((id, at) => id === later[at]!.id);
+  };
+}
+
 export const COLLECTION: Model<Held, CollectionAction> = {
   initial: null,
   step(state, action) {
@@ -127,6 +141,7 @@ export const COLLECTION: Model<Held, CollectionAction> = {
     return stateOf(after);
   },
   isRead: ({ deed }) => deed === 'read',
+  mayFitLater,
   text({ family, deed, name, id, target, told }) {
     const what = target > 0 ? `${deed} #${target}` : `${deed} ${name}`.trim();
     return `#${id} ${what} of a ${family}, ${told === undefined ? 'never answered' : toldText(told)}`;

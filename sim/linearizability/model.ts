@@ -23,6 +23,11 @@ export interface Model<S extends Held, A> {
    * matter after it): the value that is read or written.
    */
   readonly registerValue?: (action: A) => S;
+  /**
+   * A look ahead, for speed alone: a test that is false of an action only if it fits neither `state` nor any state that
+   * other actions of the history lead to from there.
+   */
+  readonly mayFitLater?: (state: S) => (action: A) => boolean;
   /** The action in words; two actions of the same words are the same. */
   text(action: A): string;
 }

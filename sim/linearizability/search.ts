@@ -14,7 +14,10 @@
  *
  * - A read that fits the state is taken at once and not given back by itself: it changes nothing, so
  *   wherever a solution has it, it may as well stand here.
- * - Of lost operations that do the same the one called first is taken first; so of others, where it returns first too.
+ * - Of operations that do the same and can be taken, only the one that returns first is: in a solution that has another
+ *   here, the two may change places.
+ * - A state is given up at once if the model sees that an operation still to come can never fit after it. Else a wrong
+ *   choice shows only when that operation is due, after all orders of what lies between were tried.
  * - Of a register, a value that no read still wants is *dead*. A dead write is taken, with all others
  *   that can be, just before another write hides it, or at once where the state is dead too: a solution
  *   that has it later is as good without it there. All dead states are one. A state that reads still
@@ -88,8 +91,8 @@ class Search<S extends Held, A> {
   readonly #ofBit: number[];
   readonly #isRead: Uint8Array;
   readonly #returning: number;
-  /** The one before it that does the same, which is taken first; else -1. */
-  readonly #twinOf: Int32Array;
+  /** One number for all that do the same; -1 where no other does. */
+  readonly #twinsOf: Int32Array;
   readonly #line: Timeline;
   readonly #taken: TakenSet;
   readonly #known = new Configurations();
@@ -120,7 +123,7 @@ class Search<S extends Held, A> {
     this.#ofBit = [...returning, ...lost];
     this.#returning = returning.length;
     this.#isRead = Uint8Array.from(this.#ofBit, (i) => (model.isRead(operations[i]!.action) ? 1 : 0));
-    this.#twinOf = new Int32Array(this.#ofBit.length).fill(-1);
+    this.#twinsOf = new Int32Array(this.#ofBit.length).fill(-1);
     this.#line = new Timeline(
       this.#ofBit.map((i) => operations[i]!),
       returning.length,
@@ -134,16 +137,30 @@ class Search<S extends Held, A> {
   }
 
   #findTwins(): void {
-    const last = new Map<string, number>();
+    const first = new Map<string, number>();
     // Those of a register that return have short cuts of their own.
     const from = this.#model.registerValue === undefined ? 0 : this.#returning;
     for (let bit = from; bit < this.#ofBit.length; bit++) {
-      if (bit === this.#returning) last.clear();
       const text = this.#model.text(this.#actionOf(bit));
-      const twin = last.get(text);
-      if (twin !== undefined && this.#returnOf(twin) <= this.#returnOf(bit)) this.#twinOf[bit] = twin;
-      last.set(text, bit);
+      const twin = first.get(text);
+      if (twin === undefined) first.set(text, bit);
+      else this.#twinsOf[bit] = this.#twinsOf[twin] = twin;
     }
+  }
+
+  /** Whether another that does the same can be taken now, and returns sooner; at one time, was called sooner. */
+  #hasUrgentTwin(bit: number): boolean {
+    const twins = this.#twinsOf[bit]!;
+    if (twins < 0) return false;
+    const line = this.#line;
+    const end = this.#returnOf(bit);
+    for (let entry = line.next(0); line.isCall(entry); entry = line.next(entry)) {
+      const other = line.bitOf(entry);
+      if (this.#twinsOf[other] !== twins) continue;
+      const otherEnd = this.#returnOf(other);
+      if (otherEnd < end || (otherEnd === end && other < bit)) return true;
+    }
+    return false;
   }
 
   #returnOf(bit: number): number {
@@ -185,8 +202,6 @@ class Search<S extends Held, A> {
     const bit = this.#line.bitOf(call);
     // Reads that fit were taken already; the others do not fit here.
     if (this.#isRead[bit] === 1) return false;
-    const twin = this.#twinOf[bit]!;
-    if (twin >= 0 && !this.#taken.has(twin)) return false;
     const isLost = bit >= this.#returning;
     const isRegister = this.#model.registerValue !== undefined;
     const value = this.#valueOf[bit]!;
@@ -195,7 +210,7 @@ class Search<S extends Held, A> {
       if (isLost && this.#readsLeft[value] === 0) return false;
     }
     const state = this.#model.step(this.#state, this.#actionOf(bit));
-    if (state === undefined) return false;
+    if (state === undefined || this.#hasUrgentTwin(bit)) return false;
     const frame = { entry: call, state: this.#state, valueNow: this.#valueNow, mark: this.#trail.length };
     if (isRegister && this.#readsLeft[value]! > 0) this.#takeDead();
     this.#lift(call);
@@ -204,7 +219,7 @@ class Search<S extends Held, A> {
     const before = this.#trail.length;
     this.#settle();
     const isSeen = this.#trail.length > before;
-    if ((isSeen || !isLost || !isRegister) && this.#enter()) {
+    if ((isSeen || !isLost || !isRegister) && !this.#isDeadEnd() && this.#enter()) {
       this.#frames.push(frame);
       return true;
     }
@@ -247,6 +262,16 @@ class Search<S extends Held, A> {
       this.#lift(entry);
       entry = line.previous(entry);
     }
+  }
+
+  /** Whether the model sees that some operation that returns, and was not taken yet, can never fit any more. */
+  #isDeadEnd(): boolean {
+    const mayFitLater = this.#model.mayFitLater?.(this.#state);
+    if (mayFitLater === undefined) return false;
+    for (let bit = 0; bit < this.#returning; bit++) {
+      if (!this.#taken.has(bit) && !mayFitLater(this.#actionOf(bit))) return true;
+    }
+    return false;
   }
 
   /** Remembers the configuration. False when it was entered before. */

@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Deed, Family } from '../../../sim/collection-plan.ts';
-import { judgeKey } from '../../../sim/linearizability/checker.ts';
+import { type Deed, type Family, TRIMMED_TO } from '../../../sim/collection-plan.ts';
 import { COLLECTION, type CollectionAction } from '../../../sim/linearizability/collections.ts';
-import type { Operation } from '../../../sim/linearizability/search.ts';
+import { type Operation, SEARCH_LIMITS_DEFAULT, search } from '../../../sim/linearizability/search.ts';
+import { Prng } from '../../../src/base/prng.ts';
 
 interface Step {
   readonly deed: Deed;
@@ -21,10 +21,10 @@ interface Step {
 }
 
 /** Each step is a request: the first adds #1. */
-function verdictOf(family: Family, steps: readonly Step[]): string {
+function operationsOf(family: Family, steps: readonly Step[]): Operation<CollectionAction>[] {
   const elements = (ids: readonly number[] = []) =>
     ids.map((id) => ({ id, name: family === 'hash' ? (steps[id - 1]!.name ?? '') : '' }));
-  const operations = steps.map((step, i): Operation<CollectionAction> => {
+  return steps.map((step, i): Operation<CollectionAction> => {
     const { deed, name = '', target = 0, before, given, count, at = i, isLost = false } = step;
     const told = {
       before: before === undefined ? undefined : elements(before),
@@ -34,7 +34,33 @@ function verdictOf(family: Family, steps: readonly Step[]): string {
     const action = { family, deed, name, id: i + 1, target, told: isLost ? undefined : told };
     return { invoke: 10 * at, return: isLost ? Number.POSITIVE_INFINITY : 10 * at + 5, action };
   });
-  return judgeKey(family, COLLECTION, operations).verdict;
+}
+
+function verdictOf(family: Family, steps: readonly Step[]): string {
+  const tight = { ...SEARCH_LIMITS_DEFAULT, configurationsMax: 1000 };
+  return search(COLLECTION, operationsOf(family, steps), tight).verdict;
+}
+
+/** Requests on a stream, four at a time, and half of the time one of them is shown two entries in the wrong order, or one less. */
+function streamSteps(prng: Prng): Step[] {
+  let entries: readonly number[] = [];
+  const steps = Array.from({ length: 12 }, (_, i): Step => {
+    const deed = prng.pick<Deed>(['add', 'add', 'add', 'add', 'add', 'read', 'read', 'remove', 'clear']);
+    const before = entries;
+    const isLost = prng.chance(0.2);
+    const step = { deed, at: i >> 2, isLost, ...(deed === 'read' || prng.chance(0.3) ? { before } : {}) };
+    if (isLost && prng.chance(0.5)) return step;
+    if (deed === 'add') entries = [...before, i + 1];
+    if (deed === 'remove') entries = before.slice(-TRIMMED_TO);
+    if (deed === 'clear') entries = [];
+    return { ...step, count: deed === 'remove' ? before.length - entries.length : before.length };
+  });
+  const looking = steps.filter(({ before }) => before !== undefined && before.length > 1);
+  if (looking.length === 0 || prng.chance(0.5)) return steps;
+  const wrong = prng.pick(looking);
+  const [first, second, ...rest] = wrong.before!;
+  const before = prng.chance(0.5) ? [second!, first!, ...rest] : [second!, ...rest];
+  return steps.with(steps.indexOf(wrong), { ...wrong, before });
 }
 
 const add = (count: number): Step => ({ deed: 'add', count });
@@ -72,5 +98,29 @@ describe('the model of collections', () => {
     assert.equal(verdictOf('stream', [...entries, first, { deed: 'take', given: [3] }]), 'linearizable');
     assert.equal(verdictOf('stream', [...entries, first, { deed: 'take', given: [2, 3] }]), 'violated');
     assert.equal(verdictOf('stream', [...entries, first, { deed: 'take', given: [] }]), 'violated');
+  });
+
+  it('does not try all orders of entries that were added to a stream at once, or never answered', () => {
+    const lost = Array.from({ length: 8 }, (): Step => ({ deed: 'add', at: 1, isLost: true }));
+    const atOnce = Array.from({ length: 20 }, (): Step => ({ deed: 'add', at: 2 }));
+    const steps: Step[] = [{ deed: 'add' }, ...lost, ...atOnce];
+    const ids = [1, ...atOnce.map((_, i) => steps.length - i)];
+    const read = (before: readonly number[]): Step => ({ deed: 'read', before, count: before.length });
+    assert.equal(verdictOf('stream', [...steps, read(ids)]), 'linearizable');
+    assert.equal(verdictOf('stream', [...steps, read(ids.toSpliced(10, 0, 5))]), 'linearizable');
+    assert.equal(verdictOf('stream', [...steps, read(ids.toSpliced(10, 1))]), 'violated');
+  });
+
+  it('gives the same verdicts on streams without looking ahead', () => {
+    const { mayFitLater: _, ...blind } = COLLECTION;
+    const prng = new Prng(1);
+    const counts = { linearizable: 0, violated: 0, unknown: 0 };
+    for (let round = 0; round < 400; round++) {
+      const operations = operationsOf('stream', streamSteps(prng));
+      const { verdict } = search(COLLECTION, operations);
+      assert.equal(verdict, search(blind, operations).verdict, JSON.stringify(operations));
+      counts[verdict]++;
+    }
+    assert.ok(counts.linearizable > 40 && counts.violated > 40, JSON.stringify(counts));
   });
 });

@@ -274,6 +274,39 @@ describe('the search on updates', () => {
     assert.ok(counts.yes > 1000 && counts.no > 1000, JSON.stringify(counts));
   });
 
+  it('agrees with brute force on random histories in which many do the same', () => {
+    const counts = { yes: 0, no: 0 };
+    const prng = new Prng(7);
+    for (let round = 0; round < 3000; round++) {
+      const history = Array.from({ length: prng.between(5, 8) }, (): Operation<UpdateAction> => {
+        const invoke = prng.below(12);
+        const isLost = prng.chance(0.2);
+        const result = isLost ? undefined : prng.between(1, 2);
+        return {
+          invoke,
+          return: isLost ? Infinity : invoke + prng.below(10),
+          action: prng.chance(0.4) ? remove : { kind: 'increment', by: 1, result },
+        };
+      });
+      compare(UPDATES, history, counts);
+    }
+    assert.ok(counts.yes > 300 && counts.no > 300, JSON.stringify(counts));
+  });
+
+  it('does not try the orders of deletes that lie within each other', () => {
+    const deletes = Array.from({ length: 30 }, (_, i) => ({ invoke: i, return: 1000 - i, action: remove }));
+    // Each of these but the first needs a delete before it.
+    const firsts = (count: number) =>
+      Array.from({ length: count }, (_, i) => ({
+        invoke: 100 + 2 * i,
+        return: 101 + 2 * i,
+        action: action({ kind: 'increment', by: 1, result: 1 }),
+      }));
+    const tight = { ...SEARCH_LIMITS_DEFAULT, configurationsMax: 5000 };
+    assert.equal(search(UPDATES, [...deletes, ...firsts(31)], tight).verdict, 'linearizable');
+    assert.equal(search(UPDATES, [...deletes, ...firsts(32)], tight).verdict, 'violated');
+  });
+
   it('finds two clients that both got one lock, and an increment that was lost', () => {
     const lock = [1, 2].map((value) => ({
       invoke: value,
