@@ -410,6 +410,16 @@ export const HUNTS: readonly Hunt[] = [
     seedsMax: 80,
   },
   {
+    bug: 'score-not-replaced',
+    bias: { ...COLLECTIONS, collections: { families: ['sorted'], ops: 40, deeds: ['add'] } },
+    seedsMax: 30,
+  },
+  {
+    bug: 'scores-unordered',
+    bias: { ...COLLECTIONS, collections: { families: ['sorted'], ops: 40 } },
+    seedsMax: 30,
+  },
+  {
     bug: 'collection-outlives-expiry',
     bias: {
       ...COLLECTIONS,

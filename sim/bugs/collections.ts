@@ -49,6 +49,28 @@ export const COLLECTION_BUGS: readonly PlantedBug[] = [
     ],
   },
   {
+    name: 'score-not-replaced',
+    bug: 'a member of a sorted set keeps its score when it is given another',
+    patches: [
+      {
+        file: 'src/commands/score-order.ts',
+        sound: 'set.set(member, valueOfScore(score).value);',
+        broken: 'set.set(member, valueOfScore(scoreOf(set, member) ?? score).value);',
+      },
+    ],
+  },
+  {
+    name: 'scores-unordered',
+    bug: 'a sorted set that is read from its rows is taken to be in the order of scores',
+    patches: [
+      {
+        file: 'src/rows/entries.ts',
+        sound: 'numbers[a]! < numbers[b]! ? -1 : numbers[a] === numbers[b] ? a - b : 1,',
+        broken: 'a - b,',
+      },
+    ],
+  },
+  {
     name: 'collection-outlives-expiry',
     bug: 'a collection that begins after one expired does not say so, and the other side hands in what was in that',
     patches: [

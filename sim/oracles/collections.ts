@@ -5,6 +5,8 @@
  * - *added again*: the same holds of each add of an element, though it was there: a remove that was answered before does not take it.
  * - *removed*: what somebody saw and removed is gone for good, unless it was added again and they may not have seen that.
  * - What is shown was added by somebody, is shown once, and sizes agree with it.
+ * - *values and scores*: that of a field or member is an element of its own, so one that was overwritten counts as removed. It is shown
+ *   under the name that it was written to; members come in the order of their scores, and the lowest is popped.
  * - *order*: what was pushed to an end of a list, or added to a stream, when others were there lies beyond them for ever.
  * - *taken by two*: never under a linearizable policy, nor where nothing goes wrong.
  * - *groups*: each entry of a stream was given to a consumer, or is given when all is healed.
@@ -46,6 +48,7 @@ class Judge {
   readonly #ops: readonly OpRecord[];
   /** Elements have names under which one replaces another. */
   readonly #isNamed: boolean;
+  readonly #isSorted: boolean;
   readonly #isStream: boolean;
   readonly #isList: boolean;
   /** Changes happen one after the other, and each sees those before. */
@@ -59,6 +62,7 @@ class Judge {
     this.#ops = ops;
     const family = familyOf(key);
     this.#isNamed = family === 'hash' || family === 'sorted';
+    this.#isSorted = family === 'sorted';
     this.#isStream = family === 'stream';
     this.#isList = family === 'list';
     const { plan } = run;
@@ -70,6 +74,7 @@ class Judge {
     const { plan } = this.#run;
     for (const op of this.#ops) if (op.told !== undefined) this.#judgeShown(op);
     if (this.#isStream || this.#isList) this.#judgeOrder();
+    if (this.#isSorted) this.#judgeScoreOrder();
     if (this.#isSerial) this.#judgeTakenOnce();
     if (hasWildClocks(plan)) return this.#findings;
     const isSeenByAll = plan.r + plan.w > plan.n || isMadeEqual(plan);
@@ -102,8 +107,8 @@ class Judge {
   #judgeShown(op: OpRecord): void {
     const { before = [], given, count } = op.told!;
     for (const elements of [before, given]) {
-      const seen = new Set<number>();
-      for (const { id } of elements) {
+      const seen = new Set<string>();
+      for (const { id, name } of elements) {
         const source = this.#op(id);
         if (source === undefined || source.key !== op.key || !isAdd(source))
           this.#find(`${opText(op)} was shown #${id}, which nobody added`);
@@ -111,8 +116,11 @@ class Judge {
           this.#find(`${opText(op)} was shown the element of ${opText(source)}, which had failed`);
         else if (source.invokeOrder > op.returnOrder)
           this.#find(`${opText(op)} was shown the element of ${opText(source)} before it was sent`);
-        if (seen.has(id)) this.#find(`${opText(op)} was shown #${id} twice: ${elementsText(elements)}`);
-        seen.add(id);
+        else if (this.#isNamed && source.collection!.name !== name)
+          this.#find(`${opText(op)} was shown for ${name} what ${opText(source)} wrote`);
+        const what = this.#isNamed ? name : `#${id}`;
+        if (seen.has(what)) this.#find(`${opText(op)} was shown ${what} twice: ${elementsText(elements)}`);
+        seen.add(what);
       }
     }
     if (op.collection!.deed === 'read' && count !== before.length)
@@ -134,6 +142,18 @@ class Judge {
         });
         if (isWrong) this.#find(`${opText(op)} is on the wrong side of #${id}, which was there before`);
       }
+    }
+  }
+
+  /** The score of a member is the id of its element. */
+  #judgeScoreOrder(): void {
+    for (const op of this.#ops) {
+      if (op.told?.before === undefined) continue;
+      const { before, given } = op.told;
+      if (before.some(({ id }, at) => at > 0 && id < before[at - 1]!.id))
+        this.#find(`${opText(op)} was shown ${elementsText(before)}, which is not the order of scores`);
+      else if (isTake(op) && given[0]?.id !== before[0]?.id)
+        this.#find(`${opText(op)} was given ${elementsText(given)} as the lowest of ${elementsText(before)}`);
     }
   }
 
@@ -208,6 +228,19 @@ class Judge {
     return this.#again.get(id)?.every(isSeen) === false;
   }
 
+  /** Where changes are serial, who wrote or removed a name after all adds of its element were answered saw it without looking. */
+  #overwriterOf({ id, name }: Element): OpRecord | undefined {
+    if (!this.#isNamed || !this.#isSerial) return undefined;
+    const adders = this.#addersOf(id);
+    return this.#ops.find(
+      (op) =>
+        op.outcome === 'ok' &&
+        op.collection!.name === name &&
+        (isAdd(op) || isAgain(op) || op.collection!.deed === 'remove') &&
+        adders.every(({ outcome, returnOrder }) => outcome === 'ok' && returnOrder < op.invokeOrder),
+    );
+  }
+
   /** Whether a flush may have ended it. */
   #mayBeFlushed(op: OpRecord): boolean {
     const { history, witness, floor } = this.#run;
@@ -278,8 +311,9 @@ class Judge {
     for (const op of this.#ops)
       for (const id of this.#removedBy(op)) if (!this.#mayOutlast(id, op)) removers.set(id, op);
     for (const read of reads) {
-      for (const { id } of read.told!.before!) {
-        const remover = removers.get(id);
+      for (const element of read.told!.before!) {
+        const { id } = element;
+        const remover = removers.get(id) ?? this.#overwriterOf(element);
         if (remover !== undefined)
           this.#find(`${opText(read)} (${read.phase}) found #${id}, which ${opText(remover)} had removed`);
         const adders = this.#addersOf(id);

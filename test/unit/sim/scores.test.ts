@@ -1,0 +1,71 @@
+/** The oracle of collections on sorted sets, by histories that are written by hand: which scores may be shown, and which not. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { collectionKey, type Deed } from '../../../sim/collection-plan.ts';
+import type { Element } from '../../../sim/history.ts';
+import { judgeCollections } from '../../../sim/oracles/collections.ts';
+import type { RunRecord } from '../../../sim/oracles/oracle.ts';
+
+interface Step {
+  readonly deed: Deed;
+  readonly name?: string;
+  /** Members and their scores, as in `a1 b2`. */
+  readonly before?: string;
+  readonly given?: string;
+  readonly outcome?: 'unknown' | 'fail';
+}
+
+function elementsOf(text: string): Element[] {
+  return [...text.matchAll(/([a-z])(\d+)/g)].map(([, name, id]) => ({ name: name!, id: Number(id) }));
+}
+
+/** Requests one after the other, of which the first gives score 1, and a read at rest. @param isSerial each sees those before */
+function findings(steps: readonly Step[], atRest: string, isSerial = false): string {
+  const all: Step[] = [...steps, { deed: 'read', before: atRest }];
+  const history = all.map(({ deed, name = '', before, given = '', outcome = 'ok' }, at) => {
+    const found = before === undefined ? undefined : elementsOf(before);
+    const told = { before: found, given: elementsOf(given), count: found?.length };
+    return {
+      ...{ id: at + 1, kind: 'collection', key: collectionKey('sorted'), collection: { deed, name } },
+      ...{ node: 0, invokedAt: 0, invokeOrder: 2 * at, returnOrder: 2 * at + 1 },
+      ...{ phase: at === steps.length ? 'repair' : 'work', outcome },
+      told: outcome === 'ok' ? told : undefined,
+    };
+  });
+  const plan = { strict: isSerial, n: 3, r: 2, w: 2, nodes: 3, faults: [{ kind: 'cut' }] };
+  return judgeCollections({ plan, history } as unknown as RunRecord)
+    .map(({ text }) => text)
+    .join('\n');
+}
+
+const a: Step = { deed: 'add', name: 'a' };
+const b: Step = { deed: 'add', name: 'b' };
+
+describe('the score of a member', () => {
+  it('is one that a write gave it which did not fail', () => {
+    assert.equal(findings([a, { ...b, outcome: 'unknown' }], 'a1 b2'), '');
+    assert.match(findings([a, { ...a, outcome: 'fail' }], 'a2'), /which had failed/);
+    assert.match(findings([a], 'a7'), /which nobody added/);
+    assert.match(findings([a, b], 'b1 a2'), /shown for b what #1/);
+    assert.match(findings([a, a], 'a1 a2'), /shown a twice/);
+  });
+
+  it('is none that a write saw and replaced', () => {
+    assert.equal(findings([a, { ...a, before: 'a1' }], 'a2'), '');
+    assert.match(findings([a, { ...a, before: 'a1' }], 'a1'), /found #1, which #2 .* had removed/);
+  });
+
+  it('may be that of an earlier write, unless each sees those before', () => {
+    assert.equal(findings([a, a], 'a1'), '');
+    assert.match(findings([a, a], 'a1', true), /found #1, which #2 .* had removed/);
+    assert.equal(findings([a, { ...a, outcome: 'unknown' }], 'a1', true), '');
+    assert.equal(findings([{ ...a, outcome: 'unknown' }, a], 'a1', true), '');
+  });
+
+  it('says where it is listed, and whether it is popped', () => {
+    assert.match(findings([a, b], 'b2 a1'), /not the order of scores/);
+    assert.equal(findings([a, b, { deed: 'take', before: 'a1 b2', given: 'a1' }], 'b2'), '');
+    assert.match(findings([a, b, { deed: 'take', before: 'a1 b2', given: 'b2' }], 'a1'), /as the lowest of/);
+  });
+});
