@@ -23,6 +23,6 @@ export interface Patch {
 /** Strict keys go by a quorum each, as with members of protocol 5: where a bug of that way is to show. */
 export const NOT_LED: Patch = {
   file: 'src/node/strict/strict-slots.ts',
-  sound: "if (!isLinearizable(policy, this.#context.n) || policy.conflicts === 'siblings') return false;",
+  sound: 'if (!isSerial(policy, this.#context.n)) return false;',
   broken: 'return false;',
 };

@@ -23,7 +23,7 @@
 import { BYTES_EMPTY, type ByteString, byteString, bytesOf, equalBytes, utf8Text } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { unpackWords } from '../base/packed-words.ts';
-import { isLinearizable, type Policy } from '../coordinator/policy.ts';
+import { isSerial, type Policy } from '../coordinator/policy.ts';
 import { policyText } from '../coordinator/policy-text.ts';
 import type {
   KeysView,
@@ -330,7 +330,7 @@ function refusalOf(
   }
   if (policy !== undefined) return undefined;
   const { replicas } = node;
-  const isLed = (own: Policy): boolean => isLinearizable(own, replicas) && own.conflicts !== 'siblings';
+  const isLed = (own: Policy): boolean => isSerial(own, replicas);
   const own = node.policyOf(first);
   const other = steps.find(({ key }) => isLed(node.policyOf(key)) !== isLed(own));
   if (other === undefined) return undefined;

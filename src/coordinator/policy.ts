@@ -98,6 +98,11 @@ export function isLinearizable(policy: Policy, n: number): boolean {
   return policy.strict && policy.r + policy.w > n;
 }
 
+/** Whether all changes of a key happen one after the other, whatever fails: siblings are written at the same time. */
+export function isSerial(policy: Policy, n: number): boolean {
+  return isLinearizable(policy, n) && policy.conflicts !== 'siblings';
+}
+
 /** A prefix and its policy. The empty prefix is the default. */
 export interface PolicyRule {
   readonly prefix: ByteString;

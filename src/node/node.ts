@@ -11,7 +11,7 @@
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { PlanBook } from '../coordinator/plan.ts';
-import type { Policy } from '../coordinator/policy.ts';
+import { isSerial, type Policy } from '../coordinator/policy.ts';
 import { HashForest } from '../merkle/hash-forest.ts';
 import type { NodeId, TransportHandler } from '../ports/transport.ts';
 import type { Replica } from '../replica/replica.ts';
@@ -74,7 +74,6 @@ import { NodeCounters } from './shared/counters.ts';
 import { Flights } from './shared/flights.ts';
 import { nodeIdHex } from './shared/id-hex.ts';
 import { clockMark, Identity } from './shared/identity.ts';
-import { isSerial } from './shared/unsafe-updates.ts';
 import { NodeFacts } from './status/node-facts.ts';
 import { StrictSlots } from './strict/strict-slots.ts';
 import { HorizonHandler } from './tombstones/horizon-handler.ts';

@@ -4,7 +4,7 @@
  */
 
 import { CodedError } from '../../base/errors.ts';
-import type { Policy } from '../../coordinator/policy.ts';
+import { isSerial, type Policy } from '../../coordinator/policy.ts';
 import { encodeContext } from '../../rows/context.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Row, RowBody, Stamp } from '../../rows/row.ts';
@@ -12,7 +12,6 @@ import { encodeRow, isRowLive, KIND_TOMBSTONE, STAMP_NONE } from '../../rows/row
 import { isSiblingsRow, liveVersions, versionsOfRow } from '../../rows/siblings.ts';
 import type { Versions } from '../api/api.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { isSerial } from '../shared/unsafe-updates.ts';
 
 export function isSiblingsPolicy(policy: Policy): boolean {
   return policy.conflicts === 'siblings';

@@ -9,7 +9,7 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { type CausalContext, contextOf } from '../../causality/version-set.ts';
-import type { Policy } from '../../coordinator/policy.ts';
+import { isSerial, type Policy } from '../../coordinator/policy.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { Collection, type WriterMark } from '../../rows/collection.ts';
 import { encodeContext } from '../../rows/context.ts';
@@ -30,7 +30,6 @@ import { type KeysView, KeyUnknown, type Versions, type WriteProgress } from '..
 import { areUpgraded, collectionsUnknown } from '../peers/protocol-5.ts';
 import { newestOf, type Pending } from '../shared/collections.ts';
 import { isTooFarAhead, type NodeContext } from '../shared/context.ts';
-import { isSerial } from '../shared/unsafe-updates.ts';
 import { pairError } from './pair-limit.ts';
 import { isSiblingsPolicy, shownRow, versionsShown, withDefaultExpiry } from './shown.ts';
 

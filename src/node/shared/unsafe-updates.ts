@@ -7,16 +7,11 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts';
-import { isLinearizable, type Policy } from '../../coordinator/policy.ts';
+import { isSerial, type Policy } from '../../coordinator/policy.ts';
 import { rowKeyOf } from '../../rows/key.ts';
 import type { NodeOptions } from '../api/options.ts';
 import type { UnsafeUpdatesStatus, UpdateFamily } from '../api/status.ts';
 import { prefixOf } from './sibling-watch.ts';
-
-/** Whether writes of such keys happen one after the other, whatever fails. */
-export function isSerial(policy: Policy, n: number): boolean {
-  return isLinearizable(policy, n) && policy.conflicts !== 'siblings';
-}
 
 /** Whether updates of such keys are linearizable, in a cluster whose lists of owners are so long. */
 function isSafe(policy: Policy, n: number): boolean {

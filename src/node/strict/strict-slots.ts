@@ -9,7 +9,7 @@ import type { ByteReader } from '../../base/bytes.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../coordinator/policy.ts';
-import { isLinearizable } from '../../coordinator/policy.ts';
+import { isSerial } from '../../coordinator/policy.ts';
 import { type Ballot, isBelow, readBallot, writeBallot } from '../../paxos/ballot.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
@@ -105,7 +105,7 @@ export class StrictSlots implements FamilyHandler {
    * a record was left behind. A slot with one owner too, since another member may flush it.
    */
   isLed(policy: Policy, slot: number): boolean {
-    if (!isLinearizable(policy, this.#context.n) || policy.conflicts === 'siblings') return false;
+    if (!isSerial(policy, this.#context.n)) return false;
     if (this.#context.topology.members.length === 1 && !this.#records.keepsRows(slot)) return false;
     return this.#areRecordsKnown(slot);
   }
