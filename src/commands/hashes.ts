@@ -6,7 +6,7 @@
 
 import { type ByteString, byteString, bytesOf } from '../base/bytes.ts';
 import { fitsInteger64, parseInteger64 } from '../resp/number.ts';
-import { MapReply, OK, type RespValue } from '../resp/value.ts';
+import { MapReply, OK, PackedMapReply, type RespValue } from '../resp/value.ts';
 import type { Collection } from '../rows/collection.ts';
 import { KIND_HASH } from '../rows/names.ts';
 import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from './arguments.ts';
@@ -116,7 +116,10 @@ export const HASHES_HANDLERS: HandlerTable = {
   hmget: readingValues(KIND_HASH, ({ args }, hash) =>
     args.slice(2).map((field) => hash.get(byteString(field))?.value ?? null),
   ),
-  hgetall: readingValues(KIND_HASH, (_, hash) => new MapReply(hash.pairs())),
+  hgetall: readingValues(KIND_HASH, (_, hash) => {
+    const { inRow } = hash;
+    return inRow === undefined ? new MapReply(hash.pairs()) : new PackedMapReply(inRow.row, inRow.places);
+  }),
   hkeys: reading(KIND_HASH, (_, hash) => hash!.names().map(bytesOf)),
   hvals: readingValues(KIND_HASH, (_, hash) => hash.pairs().map(([, value]) => value)),
   hlen: readingValues(KIND_HASH, (_, hash) => hash.size),

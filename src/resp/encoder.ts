@@ -17,6 +17,7 @@ import {
   NULL_ARRAY_RESP2,
   NULL_RESP2,
   NULL_RESP3,
+  type PackedMapReply,
   type RespValue,
   type VerbatimReply,
 } from './value.ts';
@@ -117,6 +118,9 @@ function encodeObject(
       return;
     case 'map':
       writeMap(writer, value, protocol);
+      return;
+    case 'packed-map':
+      writePackedMap(writer, value, protocol);
       return;
     case 'set':
       writeItems(writer, protocol === 3 ? TILDE : STAR, value.items, protocol);
@@ -219,13 +223,36 @@ function writeItems(writer: ByteWriter, type: number, items: readonly RespValue[
   for (let i = 0; i < items.length; i++) encodeReply(writer, items[i]!, protocol);
 }
 
+function writeMapHeader(writer: ByteWriter, count: number, protocol: Protocol): void {
+  if (protocol === 3) writeHeader(writer, PERCENT, count);
+  else writeHeader(writer, STAR, count * 2);
+}
+
 function writeMap(writer: ByteWriter, map: MapReply, protocol: Protocol): void {
-  if (protocol === 3) writeHeader(writer, PERCENT, map.pairs.length);
-  else writeHeader(writer, STAR, map.pairs.length * 2);
+  writeMapHeader(writer, map.pairs.length, protocol);
   for (const [key, value] of map.pairs) {
     encodeReply(writer, key, protocol);
     encodeReply(writer, value, protocol);
   }
+}
+
+function writePackedMap(writer: ByteWriter, { bytes, spans }: PackedMapReply, protocol: Protocol): void {
+  writeMapHeader(writer, spans.length / 4, protocol);
+  writer.reserve(bytes.length + (spans.length / 2) * (headerBytesMax + 2));
+  const out = writer.bytes;
+  let at = writer.length;
+  for (let span = 0; span < spans.length; span += 2) {
+    const from = spans[span]!;
+    const length = spans[span + 1]! - from;
+    at = header(out, at, DOLLAR, length);
+    // A view to copy from costs as much as a longer loop.
+    if (length <= 4 * loopBytesMax) for (let i = 0; i < length; i++) out[at + i] = bytes[from + i]!;
+    else out.set(bytes.subarray(from, from + length), at);
+    at += length;
+    out[at++] = CR;
+    out[at++] = LF;
+  }
+  writer.length = at;
 }
 
 function writeVerbatim(writer: ByteWriter, value: VerbatimReply, protocol: Protocol): void {

@@ -17,6 +17,7 @@
  * | `ErrorReply`          | `-CODE message`     | `-CODE message`       |
  * | `DoubleReply`         | bulk of its digits  | `,1.5`                |
  * | `MapReply`            | `*` of 2n, flat     | `%` of n              |
+ * | `PackedMapReply`      | as `MapReply`       | as `MapReply`         |
  * | `SetReply`            | `*`                 | `~`                   |
  * | `PushReply`           | `*`                 | `>`                   |
  * | `VerbatimReply`       | bulk of its text    | `=` with its format   |
@@ -42,6 +43,7 @@ export type RespValue =
   | ErrorReply
   | DoubleReply
   | MapReply
+  | PackedMapReply
   | SetReply
   | PushReply
   | VerbatimReply
@@ -100,6 +102,19 @@ export class MapReply {
 
   constructor(pairs: readonly (readonly [RespValue, RespValue])[]) {
     this.pairs = pairs;
+  }
+}
+
+/** A map whose keys and values are bulks that lie in one piece of memory: it is sent without an object for each. */
+export class PackedMapReply {
+  readonly kind = 'packed-map';
+  readonly bytes: Uint8Array;
+  /** Where each key begins and ends in them, and then its value. */
+  readonly spans: readonly number[];
+
+  constructor(bytes: Uint8Array, spans: readonly number[]) {
+    this.bytes = bytes;
+    this.spans = spans;
   }
 }
 

@@ -5,13 +5,16 @@
  * where they lie. To make a `Collection` of them takes a handful of objects for each.
  */
 
-import type { ByteString } from '../base/bytes.ts';
+import { type ByteString, readU48 } from '../base/bytes.ts';
 import { Collection, type NamedValue } from './collection.ts';
 import { EXPIRY_NAME, expiryOf, isCollectionKind, letterOf } from './names.ts';
 import { type Row, rowKind, type Stamp, stampTime } from './row.ts';
 import { namedValuesOf, ORIGIN_BIT, ORIGIN_BYTES, versionsOfRow } from './siblings.ts';
 
-export type Values = Pick<Collection, 'kind' | 'isClosed' | 'size' | 'get' | 'pairs'>;
+export interface Values extends Pick<Collection, 'kind' | 'isClosed' | 'size' | 'get' | 'pairs'> {
+  /** Where they are read as they lie: the row, and where in it each name begins and ends, and then its value. */
+  readonly inRow?: { readonly row: Row; readonly places: readonly number[] };
+}
 
 /** @throws CodedError for what no row holds */
 export function valuesOfRow(row: Row | undefined, wall: number, flushedUpTo: Stamp): Values {
@@ -20,10 +23,10 @@ export function valuesOfRow(row: Row | undefined, wall: number, flushedUpTo: Sta
   return new ValuesInRow(row, places);
 }
 
-/** Of each value so many numbers: where its name begins (behind the letter) and ends, where its bytes end, and when it expires. */
+/** Of each value so many numbers: where its name begins (behind the letter) and ends, and where its bytes do. */
 const placeLength = 4;
-/** Between a name and its bytes: their length. */
-const lengthBytes = 4;
+/** So far before a name it is said when its value expires: the time, the length of the name and its letter. */
+const expiryBefore = 9;
 
 /** Undefined unless all values of the row are shown. */
 function placesIn(row: Row, wall: number, flushedAt: number): number[] | undefined {
@@ -50,8 +53,8 @@ function placesIn(row: Row, wall: number, flushedAt: number): number[] | undefin
     if (row[name] === letter) {
       const bytes = reader.u32();
       if (bytes < originBytes) return undefined;
+      places.push(name + 1, name + length, reader.offset, reader.offset + bytes - originBytes);
       reader.skip(bytes);
-      places.push(name + 1, name + length, reader.offset - originBytes, expireAt);
     } else if (length === 1 && row[name] === EXPIRY_NAME.charCodeAt(0)) {
       const whole = expiryOf(reader.blob());
       if (whole.begunAt !== 0 || hasCome(whole.expireAt, wall)) return undefined;
@@ -84,6 +87,10 @@ class ValuesInRow implements Values {
     this.#places = places;
   }
 
+  get inRow(): NonNullable<Values['inRow']> {
+    return { row: this.#row, places: this.#places };
+  }
+
   get(name: ByteString): NamedValue | undefined {
     const places = this.#places;
     let [low, high] = [0, this.size];
@@ -94,8 +101,8 @@ class ValuesInRow implements Values {
       if (order < 0) low = middle + 1;
       else if (order > 0) high = middle;
       else {
-        const value = this.#row.subarray(places[at + 1]! + lengthBytes, places[at + 2]);
-        return { value, expireAt: places[at + 3]! };
+        const value = this.#row.subarray(places[at + 2], places[at + 3]);
+        return { value, expireAt: readU48(this.#row, places[at]! - expiryBefore) };
       }
     }
     return undefined;
@@ -116,10 +123,10 @@ class ValuesInRow implements Values {
     const pairs: [Uint8Array, Uint8Array][] = [];
     for (let at = 0; at < places.length; at += placeLength) {
       const name = places[at]!;
-      const value = places[at + 1]! + lengthBytes;
+      const value = places[at + 2]!;
       pairs.push([
-        new Uint8Array(buffer, byteOffset + name, value - lengthBytes - name),
-        new Uint8Array(buffer, byteOffset + value, places[at + 2]! - value),
+        new Uint8Array(buffer, byteOffset + name, places[at + 1]! - name),
+        new Uint8Array(buffer, byteOffset + value, places[at + 3]! - value),
       ]);
     }
     return pairs;

@@ -3,6 +3,7 @@
  * (https://redis.io/docs/latest/develop/interact/programmability/lua-api/#data-type-conversion).
  */
 
+import { assert } from '../../base/assert.ts';
 import { utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { fitsInteger64, formatDouble } from '../../resp/number.ts';
 import {
@@ -124,6 +125,9 @@ export class LuaValues {
         return;
       case 'null-array':
         this.#pushNull(L);
+        return;
+      default:
+        assert(false, 'a command of a script has one reply, which does not lie in a row');
     }
   }
 
