@@ -145,11 +145,14 @@ export function churnBias(seed: number): PlanBias {
   };
 }
 
-/** In half of the runs with collections a few elements are enough for several rows; in two of three some are added again. */
+/** In half of the runs with collections a few elements are enough for several rows, of which nodes may keep few in mind; in two of three some are added again. */
 function drawCollections(seed: number): CollectionBias {
   const prng = new Prng(seed ^ 0x9a27);
-  const parts = prng.chance(0.5) ? { parts: { headBytes: 40, partBytes: 60, standbyBytes: 100 } } : {};
-  return { ...parts, againShare: prng.pick([0, 0.2, 0.6]) };
+  const hasParts = prng.chance(0.5);
+  const againShare = prng.pick([0, 0.2, 0.6]);
+  const kept = prng.chance(0.4) ? { valuesKept: 1 } : {};
+  const parts = { headBytes: 40, partBytes: 60, standbyBytes: 100, ...kept };
+  return hasParts ? { parts, againShare } : { againShare };
 }
 
 /** The plan of a seed. */

@@ -136,6 +136,7 @@ export function makeContext(parts: ContextParts): OwnContext {
       () => context,
       storage,
       () => turn.wake(),
+      limits.parts,
     ),
   };
   return context;

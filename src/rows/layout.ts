@@ -78,6 +78,7 @@ export class Layout {
     this.head.entries = entriesOf(siblings, kind, this.head);
     this.entries = new Entries(this.head.entries.slice());
     if (this.isClosed) {
+      for (const entry of this.head.entries) this.#settle(entry, this.head);
       this.#sorter = new EntrySorter(kind === KIND_SORTED_SET);
       this.#sorter.add(this.head.entries);
     }
@@ -152,6 +153,8 @@ export class Layout {
     }
     entry.part = part;
     if (part !== this.head) entry.value = this.#kept(value);
+    // Its bytes lie in memory that is cut into many pieces, all of which they would keep.
+    else if (this.parts !== undefined) entry.value = { ...value, value: new Uint8Array(value.value) };
   }
 
   /** Lays on the row of a part, as it is now. */

@@ -27,6 +27,8 @@ export interface PartLimits {
   readonly partBytes: number;
   /** Larger ones are kept in mind by another replica as well: to read them takes more than some milliseconds. */
   readonly standbyBytes: number;
+  /** So many values of these a node keeps in mind; simulations set fewer than the usual ones. */
+  readonly valuesKept?: number;
 }
 
 export const PART_LIMITS: PartLimits = { headBytes: 4096, partBytes: 4096, standbyBytes: 256 * 1024 };

@@ -6,7 +6,7 @@ import type { Program, UpdateFunction } from '../../src/node/api/api.ts';
 import { KIND_HASH } from '../../src/rows/names.ts';
 import { updatesForTests } from './pumped-cluster.ts';
 
-/** Changes a hash: `+a` sets a field, `-a` deletes it, `*` deletes all, `!` has all expire in 100 ms. Replies how many fields there are, and which. */
+/** Changes a hash: `+a` sets a field, `~a` one that expires in 100 ms, `-a` deletes it, `*` deletes all, `!` has all expire in 100 ms. Replies how many fields there are, and which. */
 const edit: Program = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key, ...steps]): string {
@@ -15,6 +15,7 @@ const edit: Program = {
     for (const step of steps.map((arg) => byteString(arg))) {
       if (step === '*') hash.clear();
       else if (step === '!') hash.expireAt = view.wall + 100;
+      else if (step[0] === '~') hash.set(step.slice(1), bytesOf(`+${step.slice(1)}`), view.wall + 100);
       else if (step[0] === '-') hash.delete(step.slice(1));
       else hash.set(step.slice(1), bytesOf(step));
     }

@@ -34,6 +34,11 @@ const noRows: ReadonlyMap<RowKey, Row> = new Map();
 
 type ProposeDone = (error: CodedError | 'again' | undefined, progress?: WriteProgress) => void;
 
+/** A collection that is kept in mind keeps this, and nothing else of the round. */
+function pendingOf(lead: Lead): Pending {
+  return () => lead.pending;
+}
+
 export class LedPath implements RoundPath {
   readonly #context: NodeContext;
   readonly #strict: StrictSlots;
@@ -43,7 +48,6 @@ export class LedPath implements RoundPath {
   #r = 0;
   #w = 0;
   #lead: Lead | undefined = undefined;
-  readonly #pending: Pending = () => this.#lead!.pending;
   /** Keys of which only the own copy was looked at: whether it is the newest is asked when the programs have run, or with their record. */
   #unchecked: KeyState[] = [];
   /** All keys that the programs saw. */
@@ -97,7 +101,7 @@ export class LedPath implements RoundPath {
     const { policy } = state;
     this.#r = Math.max(this.#r, policy.r);
     this.#w = Math.max(this.#w, policy.w);
-    state.pending = this.#pending;
+    state.pending = pendingOf(this.#lead!);
     this.#shown.push(state);
     const own = this.#asksFirst ? undefined : this.#own(state.rowKey);
     if (own === undefined) {
@@ -254,7 +258,7 @@ export class LedPath implements RoundPath {
         const { body = BODY_TOMBSTONE, collection } = written!;
         if (collection === undefined) rows.set(rowKey, encodeRow(rowKey, body, event));
         else {
-          const { versions, pending } = state;
+          const { versions } = state;
           const led = { ...event, actor: leadingActorOf(event.actor) };
           for (const [key, row] of collection.rowsOfChange(
             rowKey,
@@ -264,7 +268,7 @@ export class LedPath implements RoundPath {
             vectorPruner(context),
           ))
             rows.set(key, row);
-          context.collections.wrote(rowKey, collection, rows.get(rowKey)!, pending);
+          context.collections.wrote(rowKey, collection, rows.get(rowKey)!);
         }
       }
     } catch (error) {

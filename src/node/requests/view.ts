@@ -64,6 +64,11 @@ function bodyOf({ kind, expireAt }: Collection): RowBody | undefined {
   return kind === 0 ? undefined : { kind, value: noBytes, expireAt };
 }
 
+/** A collection that is kept in mind keeps this, and nothing else of the round. */
+function marksOf(identity: NodeContext['identity'], wall: number): () => WriterMark {
+  return () => ({ ...identity.hlc.next(wall), actor: identity.actor });
+}
+
 /** What became of the write of a key. */
 export interface Outcome {
   readonly error: CodedError | undefined;
@@ -237,14 +242,13 @@ export class ProgramView implements KeysView {
         : (written.collection ??
           new Collection(versionsOfBody(written.body!), this.wall, flushedUpTo, limits.parts));
     collection.mayPart = collections.mayPart(state.rowKey);
-    // Not assigned as they are made: V8 would put them in the old generation, and they would keep the whole round alive.
+    // Not assigned as it is made: V8 would put it in the old generation, and it would keep the whole round alive.
     const onLost = (): never => {
       this.#keys.open(state);
       throw new KeyUnknown();
     };
-    const mark = (): WriterMark => ({ ...identity.hlc.next(this.wall), actor: identity.actor });
     collection.onLost = onLost;
-    collection.mark = mark;
+    collection.mark = marksOf(identity, this.wall);
     const policy = this.#policyOf(key);
     // Where there is one replica, a stand-in may change it too.
     collection.mayReaffirm = topology.members.length > 1 && !isSerial(policy, n);

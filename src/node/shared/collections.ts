@@ -46,8 +46,8 @@ export interface Collections extends FamilyHandler {
     reader: PartReader,
     done: (error: CodedError | undefined) => void,
   ): void;
-  /** A collection was written: if it has parts it is kept in mind as it is now. */
-  wrote(rowKey: RowKey, collection: Collection, head: Row, pending?: Pending): void;
+  /** A collection was written: if it was kept in mind, it is as it is now. */
+  wrote(rowKey: RowKey, collection: Collection, head: Row): void;
   /** Why this node does not carry out updates of a slot now: it still reads a large collection that another one has in mind. */
   elsewhere(slot: number): ServedByOther | undefined;
   /** What was written of a collection may have come to nothing. */

@@ -21,6 +21,8 @@ export class Kept {
   /** Parts that are damaged here, and of which no quorum was asked yet. */
   readonly damaged: Set<ByteString> = new Set();
   pending: Pending | undefined = undefined;
+  /** What it counts for in its table (`kept-table.ts`). */
+  values = 0;
   /** When a request needed it last, monotonic milliseconds. */
   usedAt: number = Number.NEGATIVE_INFINITY;
   /** Another node coordinates it, and this one follows (`standby-collections.ts`). */

@@ -13,7 +13,7 @@ import { Collection } from '../../rows/collection.ts';
 import { isHeadKey, isRowKey, type RowKey, rowKeyElement, rowKeySlot } from '../../rows/key.ts';
 import { mergeRows } from '../../rows/merge.ts';
 import { seriesOf } from '../../rows/part.ts';
-import { isAliveInPart } from '../../rows/parts.ts';
+import { isAliveInPart, type PartLimits } from '../../rows/parts.ts';
 import { compareRowStamp, isRowIntact, type Row, rowStamp, STAMP_NONE, type Stamp } from '../../rows/row.ts';
 import { FAMILY_PARTS, writeRefused } from '../../wire/messages.ts';
 import { KEPT, LIST, LISTED, readListed, writeListed } from '../../wire/part-messages.ts';
@@ -21,6 +21,7 @@ import type { Link } from '../peers/links.ts';
 import { type Collections, type Head, newestOf, type PartReader, type Pending } from './collections.ts';
 import type { NodeContext } from './context.ts';
 import { Kept } from './kept-collection.ts';
+import { KeptTable } from './kept-table.ts';
 import { NO_ROW, PartWalk } from './part-walk.ts';
 import { PartsFlight } from './parts-flight.ts';
 import type { ServedByOther } from './served-by-other.ts';
@@ -31,21 +32,24 @@ const partsPerTurn = 24;
 const headsPerTurn = 1000;
 /** If more parts of a collection have changed, they are not laid on in one turn. */
 const changedMax = 96;
-/** Values of all collections that are kept in mind; those used last stay. */
-const valuesMax = 4_000_000;
 
 export class OpenCollections implements Collections {
   readonly family: number = FAMILY_PARTS;
   readonly #context: () => NodeContext;
   readonly #walker: PartWalk;
-  /** By the row key of their heads, those used last at the end. */
-  readonly #kept: Map<RowKey, Kept> = new Map();
+  readonly #kept: KeptTable;
   readonly #standbys: StandbyCollections;
   onLeft: Collections['onLeft'] = undefined;
 
   /** @param wake asks for the end of the turn */
-  constructor(context: () => NodeContext, storage: Storage, wake: () => void) {
+  constructor(
+    context: () => NodeContext,
+    storage: Storage,
+    wake: () => void,
+    limits: PartLimits | undefined,
+  ) {
     this.#context = context;
+    this.#kept = new KeptTable(limits);
     this.#walker = new PartWalk(() => context().replica, storage, wake);
     this.#standbys = new StandbyCollections(context, this, this.#kept);
   }
@@ -56,7 +60,7 @@ export class OpenCollections implements Collections {
   }
 
   partChanged(rowKey: RowKey, isLost = false): void {
-    if (this.#kept.size === 0) return;
+    if (this.#kept.isEmpty) return;
     const element = rowKeyElement(rowKey);
     const head = rowKey.slice(0, -element.length);
     if (isLost) this.#kept.delete(head);
@@ -137,6 +141,7 @@ export class OpenCollections implements Collections {
     const { waiting } = kept;
     kept.waiting = undefined;
     if (error !== undefined) this.#kept.delete(kept.rowKey);
+    else if (this.#kept.has(kept)) this.#kept.set(kept);
     for (const waiter of waiting ?? []) waiter(error);
   }
 
@@ -147,6 +152,7 @@ export class OpenCollections implements Collections {
   follow(kept: Kept, head: Head, pending: Pending | undefined): boolean {
     const { rowKey, collection, changed } = kept;
     const { replica, wall } = this.#context();
+    if (!this.#kept.has(kept)) return false;
     this.#kept.delete(rowKey);
     if (kept.flushes !== replica.flushes.changes || head.row === undefined || collection.isLost) return false;
     // A round that began anew left its changes behind.
@@ -161,7 +167,7 @@ export class OpenCollections implements Collections {
       kept.stamp = undefined;
       if (!collection.renew(head.versions, now, flushedUpTo)) return false;
     }
-    this.#kept.set(rowKey, kept);
+    this.#kept.set(kept);
     for (const key of pending?.().keys() ?? []) {
       if (!isHeadKey(key) && key.startsWith(rowKey)) changed.add(key.slice(rowKey.length));
     }
@@ -183,6 +189,11 @@ export class OpenCollections implements Collections {
     kept.stamp = rowStamp(row!).slice();
   }
 
+  /** On its own: a function keeps alive all that others refer to which were made with it. */
+  #readParts(kept: Kept): void {
+    kept.collection.readParts((element) => this.rowOf(kept, element));
+  }
+
   /** @throws CodedError if the row is damaged */
   rowOf(kept: Kept, element: ByteString): Row | undefined {
     const { replica } = this.#context();
@@ -202,50 +213,25 @@ export class OpenCollections implements Collections {
     return row;
   }
 
-  wrote(rowKey: RowKey, collection: Collection, head: Row, pending?: Pending): void {
-    const before = this.#kept.get(rowKey);
-    this.#kept.delete(rowKey);
+  wrote(rowKey: RowKey, collection: Collection, head: Row): void {
     for (const series of collection.seriesLeft) this.onLeft?.(rowKey, series);
-    if (!collection.hasParts || collection.isClosed) {
-      // Only the head is another one.
-      if (before !== undefined && collection.isClosed) this.#kept.set(rowKey, before);
+    // Only the head is another one.
+    if (collection.isClosed) return;
+    const kept = this.#kept.get(rowKey);
+    if (kept?.collection !== collection || !collection.hasParts) {
+      this.forget(rowKey);
       return;
     }
     // One that was cleared and filled again knows nothing of where it was read from.
-    const kept = before?.collection === collection ? before : this.#keep(rowKey, collection, pending);
-    collection.readParts((element) => this.rowOf(kept, element));
-    kept.waiting = undefined;
-    this.#kept.set(rowKey, kept);
+    this.#readParts(kept);
+    this.#kept.set(kept);
     // The next who looks is shown the head as it is.
     if (collection.isBehind) kept.stamp = undefined;
     else this.complete(kept, { row: head });
-    this.#bound();
   }
 
   forget(rowKey: RowKey): void {
     this.#kept.delete(rowKey);
-  }
-
-  get hasRoom(): boolean {
-    let values = 0;
-    for (const { collection } of this.#kept.values()) values += collection.size;
-    return values < valuesMax / 2;
-  }
-
-  #bound(): void {
-    let values = 0;
-    for (const { collection } of this.#kept.values()) values += collection.size;
-    for (const [rowKey, { collection }] of this.#kept) {
-      if (values <= valuesMax || this.#kept.size === 1) return;
-      values -= collection.size;
-      this.#kept.delete(rowKey);
-    }
-  }
-
-  #keep(rowKey: RowKey, collection: Collection, pending: Pending | undefined): Kept {
-    const kept = new Kept(rowKey, collection, this.#context().replica.flushes.changes);
-    kept.pending = pending;
-    return kept;
   }
 
   /** Looks at all parts that are here, some each turn. */
@@ -254,9 +240,10 @@ export class OpenCollections implements Collections {
     const { rowKey, versions } = head;
     const flushedUpTo = replica.flushes.of(rowKey);
     const collection = new Collection(versions, wall(), flushedUpTo, limits.parts);
-    const kept = this.#keep(rowKey, collection, pending);
-    collection.readParts((element) => this.rowOf(kept, element));
-    this.#kept.set(rowKey, kept);
+    const kept = new Kept(rowKey, collection, replica.flushes.changes);
+    kept.pending = pending;
+    this.#readParts(kept);
+    this.#kept.set(kept);
     const isAlive = isAliveInPart(versions, wall(), flushedUpTo);
     const over = (error?: CodedError): void => {
       if (error === undefined && !collection.open()) {

@@ -10,13 +10,14 @@ import type { ByteReader } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { isHeadKey, isRowKey, type RowKey, rowKeySlot } from '../../rows/key.ts';
-import { isAliveInPart, PART_LIMITS } from '../../rows/parts.ts';
+import { isAliveInPart } from '../../rows/parts.ts';
 import { versionsOfRow } from '../../rows/siblings.ts';
 import { writeKept } from '../../wire/part-messages.ts';
 import type { Link } from '../peers/links.ts';
 import { type Head, newestOf, type Pending } from './collections.ts';
 import type { NodeContext } from './context.ts';
 import type { Kept } from './kept-collection.ts';
+import type { KeptTable } from './kept-table.ts';
 import { ServedByOther } from './served-by-other.ts';
 
 /** How often others are told, and how long after it was last used, milliseconds. */
@@ -31,33 +32,29 @@ const readingWords = 'this node still reads a large collection into memory';
 
 /** What it needs of all collections that are kept: `open-collections.ts`. */
 interface KeptCollections {
-  readonly hasRoom: boolean;
   load(head: Head, pending: Pending | undefined): Kept;
-  forget(rowKey: RowKey): void;
 }
 
 export class StandbyCollections {
   readonly #context: () => NodeContext;
   readonly #collections: KeptCollections;
-  readonly #kept: ReadonlyMap<RowKey, Kept>;
+  readonly #kept: KeptTable;
   #toldAt = 0;
   /** Those that are being read, and who has them in mind. */
   readonly #read: Map<Kept, NodeId> = new Map();
 
-  constructor(context: () => NodeContext, collections: KeptCollections, kept: ReadonlyMap<RowKey, Kept>) {
+  constructor(context: () => NodeContext, collections: KeptCollections, kept: KeptTable) {
     this.#context = context;
     this.#collections = collections;
     this.#kept = kept;
   }
 
   tick(now: number): void {
-    if (this.#kept.size === 0) return;
-    for (const kept of this.#kept.values())
-      if (kept.isStandby && kept.changed.size > 0) this.#followSome(kept);
+    if (this.#kept.isEmpty) return;
+    for (const kept of this.#kept.slow) if (kept.isStandby && kept.changed.size > 0) this.#followSome(kept);
     if (now - this.#toldAt < tellMs) return;
     this.#toldAt = now;
-    for (const kept of this.#kept.values())
-      if (!kept.isStandby && now - kept.usedAt < usedMs) this.#tell(kept);
+    for (const kept of this.#kept.slow) if (!kept.isStandby && now - kept.usedAt < usedMs) this.#tell(kept);
   }
 
   /** Who came back, or comes next now, is told at once. */
@@ -66,9 +63,9 @@ export class StandbyCollections {
   }
 
   /** The coordinator, and who comes after it. */
-  #tell({ rowKey, collection, waiting }: Kept): void {
-    const { limits, links, plans, self } = this.#context();
-    if (waiting !== undefined || collection.bytes < (limits.parts ?? PART_LIMITS).standbyBytes) return;
+  #tell({ rowKey, waiting }: Kept): void {
+    const { links, plans, self } = this.#context();
+    if (waiting !== undefined) return;
     const live = plans.of(rowKeySlot(rowKey)).replicas.filter((id) => id === self || links.isLive(id));
     for (const id of live.slice(0, 2)) {
       const writer = id === self ? undefined : links.writerTo(id);
@@ -94,13 +91,13 @@ export class StandbyCollections {
 
   #begin(rowKey: RowKey): Kept | undefined {
     const { replica, plans } = this.#context();
-    if (!this.#collections.hasRoom || !plans.of(rowKeySlot(rowKey)).selfIsReplica || replica.evicts)
+    if (!this.#kept.hasRoom || !plans.of(rowKeySlot(rowKey)).selfIsReplica || replica.evicts)
       return undefined;
     if (replica.isDamaged(rowKey)) return undefined;
     const row = newestOf(replica, rowKey, undefined);
     const kept = this.#collections.load({ rowKey, row, versions: versionsOfRow(row) }, undefined);
     if (!kept.collection.hasParts) {
-      this.#collections.forget(rowKey);
+      this.#kept.delete(rowKey);
       return undefined;
     }
     kept.isStandby = true;

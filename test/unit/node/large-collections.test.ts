@@ -94,6 +94,15 @@ for (const [name, policy] of Object.entries(policies)) {
         assert.equal(change('n1'), `20 ${all.join(' ')}`);
       }));
 
+    it('loses a field in time that was to expire when it was small', () =>
+      withKey((cluster, _key, change) => {
+        const all = names(20);
+        change('n1', '~brief');
+        assert.match(change('n1', ...all.map((one) => `+${one}`)), /^21 brief /);
+        cluster.advance(200);
+        assert.equal(change('n1'), `20 ${all.join(' ')}`);
+      }));
+
     it('expires as a whole, also what was added meanwhile under a stamp later than that', () =>
       withKey((cluster, key, change) => {
         cluster.seat('n2').clock.wallMs += 300;
