@@ -39,6 +39,7 @@ import {
   deletedIn,
   deletedValue,
   digestValue,
+  headBytesOf,
   isSameDigest,
   limitsOf,
   PART_LIMITS,
@@ -357,7 +358,7 @@ export class Collection {
     }
     written.sort((a, b) => (a.name < b.name ? -1 : 1));
     layout.kind = this.#kind;
-    const isTooLarge = this.mayPart && this.#bytes > this.#partLimits.headBytes && written.length > 0;
+    const isTooLarge = this.mayPart && !this.#fitsHead && written.length > 0;
     if (isTooLarge) layout.parts ??= new Parts(this.#partLimits);
     const { parts, head } = layout;
     const keeps = this.#keeper(origins);
@@ -401,8 +402,12 @@ export class Collection {
 
   /** Whether it is one row before these changes and after them: then nobody keeps it in mind. @param seen what it was made from */
   staysSmall(seen: RowVersions): boolean {
-    if (this.hasParts || this.#bytes > this.#partLimits.headBytes) return false;
+    if (this.hasParts || !this.#fitsHead) return false;
     return !seen.siblings.some(({ name = '' }) => isSeriesName(name));
+  }
+
+  get #fitsHead(): boolean {
+    return this.#bytes <= headBytesOf(this.#partLimits, this.#kind, this.size);
   }
 
   /** The names that were changed, and the entry that each had. */

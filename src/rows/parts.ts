@@ -16,7 +16,7 @@ import {
   type Sibling,
   type WriteEvent,
 } from '../causality/version-set.ts';
-import { DELETED_NAME, isCollectionKind, isSeriesName, partsLetterOf } from './names.ts';
+import { DELETED_NAME, isCollectionKind, isSeriesName, KIND_HASH, partsLetterOf } from './names.ts';
 import { type Digest, type Entry, type NamedValue, Part, SERIES_BYTES } from './part.ts';
 import type { Row, Stamp } from './row.ts';
 import { isAliveIn, type RowVersions, readEvent, type Version, writeEvent } from './siblings.ts';
@@ -24,6 +24,8 @@ import { isAliveIn, type RowVersions, readEvent, type Version, writeEvent } from
 /** When a head is larger, what is written next goes to parts; and how large these are to be, bytes. */
 export interface PartLimits {
   readonly headBytes: number;
+  /** The same of a hash with few fields, as objects are, which are mostly read; `headBytes` if left out. */
+  readonly objectBytes?: number;
   readonly partBytes: number;
   /** Larger ones are kept in mind by another replica as well: to read them takes more than some milliseconds. */
   readonly standbyBytes: number;
@@ -31,7 +33,23 @@ export interface PartLimits {
   readonly valuesKept?: number;
 }
 
-export const PART_LIMITS: PartLimits = { headBytes: 4096, partBytes: 4096, standbyBytes: 256 * 1024 };
+export const PART_LIMITS: PartLimits = {
+  headBytes: 4096,
+  objectBytes: 16 * 1024,
+  partBytes: 4096,
+  standbyBytes: 256 * 1024,
+};
+
+const objectFieldsMax = 64;
+
+/** Up to so many bytes a collection of a kind and of so many values is one row. */
+export function headBytesOf(
+  { headBytes, objectBytes = headBytes }: PartLimits,
+  kind: number,
+  values: number,
+): number {
+  return kind === KIND_HASH && values <= objectFieldsMax ? objectBytes : headBytes;
+}
 
 /** No row key of a whole key ends so. */
 const elementEnd = 'p';

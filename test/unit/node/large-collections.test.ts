@@ -10,7 +10,7 @@ import { KeyState } from '../../../src/node/requests/view.ts';
 import type { NodeContext } from '../../../src/node/shared/context.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { isHeadKey, rowKeyOf } from '../../../src/rows/key.ts';
-import { KIND_HASH } from '../../../src/rows/names.ts';
+import { KIND_HASH, KIND_LIST } from '../../../src/rows/names.ts';
 import { isTombstone, type Row, STAMP_NONE } from '../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
 import { updatesWithEdit as updates } from '../../support/edit-hash.ts';
@@ -274,6 +274,21 @@ it('a linearizable collection that is damaged at two of three is mended, though 
   const rows = ids.map((id) => byteString(cluster.stored(id, key)!));
   assert.deepEqual(rows, [rows[0], rows[0], rows[0]]);
   cluster.finish();
+});
+
+it('an object of 10 KB is one row, unlike a list of that size and a hash of many fields', () => {
+  const rowsOf = (kind: number, values: number, bytes: number): number => {
+    const none = versionsOfRow(undefined);
+    const collection = new Collection(none, 1000, STAMP_NONE);
+    collection.mayPart = true;
+    collection.kindNew = kind;
+    for (const name of names(values)) collection.set(name, new Uint8Array(bytes));
+    const event = { time: 1000, logical: 0, actor: 1, counter: 1 };
+    return collection.rowsOfChange(rowKeyOf('key'), none, none, event).size;
+  };
+  assert.deepEqual([rowsOf(KIND_HASH, 10, 1024), rowsOf(KIND_HASH, 64, 200)], [1, 1]);
+  for (const rows of [rowsOf(KIND_LIST, 10, 1024), rowsOf(KIND_HASH, 65, 200), rowsOf(KIND_HASH, 16, 1024)])
+    assert.ok(rows > 3, `${rows} rows`);
 });
 
 it('programs see with the parts what the head knows by then, so that they delete all that they saw', () => {
