@@ -97,7 +97,11 @@ describe('HyperLogLogs count as those of redis-server', { skip: skipWithout('red
         const args = commands.next();
         const theirs = show(await redis.ask(args));
         const ours = show(await dure(args));
-        assert.equal(ours, theirs, `#${i} ${args.slice(0, 6).map(String).join(' ')}`);
+        const told = `#${i} ${args.slice(0, 6).map(String).join(' ')}`;
+        // The two are not asked at the same moment, and seconds go by.
+        if (args[0] === 'TTL' && Number(theirs) > 0)
+          assert.ok(Math.abs(Number(ours) - Number(theirs)) < 20, `${told}: ${ours}, not ${theirs}`);
+        else assert.equal(ours, theirs, told);
         if (args[0] === 'PFCOUNT') counted.add(theirs);
         // Each goes on with what the other has: it must not matter which form of a value it is.
         if (!prng.chance(0.05) || args[1] === undefined) continue;
