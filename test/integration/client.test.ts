@@ -172,12 +172,9 @@ describe('the client and a cluster of three', async () => {
     try {
       await cluster.kill(0);
       await cluster.kill(1);
-      const startedAt = performance.now();
-      await assert.rejects(
-        client.put('k', 1, { consistency: 'PC/EC', deadlineMs: 700 }),
-        (error) => error instanceof DureError,
-      );
-      assert.ok(performance.now() - startedAt < 1000);
+      const put = client.put('k', 1, { consistency: 'PC/EC', deadlineMs: 700 });
+      // Against a timer, not the clock: where this process stands still both are late, and keep their order.
+      await assert.rejects(Promise.race([put, delay(1000)]), (error) => error instanceof DureError);
       const controller = new AbortController();
       setTimeout(() => controller.abort(), 30);
       const aborted = client.get('k', { signal: controller.signal, consistency: 'PC/EC' });
