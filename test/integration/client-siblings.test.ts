@@ -27,8 +27,11 @@ describe('siblings through the client', () => {
   let blind: Space<string[]>;
 
   before(async () => {
-    const limits = ['--limits-siblings-max', String(siblingsMax), '--limits-request-timeout-ms', '10000'];
-    cluster = await TestCluster.start({ flags: ['--policies', JSON.stringify(policies), ...limits] });
+    const limits = ['--limits-siblings-max', String(siblingsMax)];
+    cluster = await TestCluster.start({
+      flags: ['--policies', JSON.stringify(policies), ...limits],
+      isPatient: true,
+    });
     const nodes = [0, 1, 2].map((index) => `127.0.0.1:${cluster.respPort(index)}`);
     [client, other] = [
       await connect({ nodes, deadlineMs }),

@@ -12,7 +12,7 @@ import { until } from '../support/wait.ts';
 describe('clients', () => {
   let cluster: TestCluster;
   before(async () => {
-    cluster = await TestCluster.start();
+    cluster = await TestCluster.start({ isPatient: true });
   });
   after(() => cluster.close());
 

@@ -101,7 +101,7 @@ describe('collections answer as those of redis-server', { skip }, () => {
   }
 
   it('over three processes, each command at any of them', async () => {
-    const cluster = await TestCluster.start();
+    const cluster = await TestCluster.start({ isPatient: true });
     const clients = [0, 1, 2].map((index) => new RedisClient(cluster.port + index));
     const prng = new Prng(1);
     try {

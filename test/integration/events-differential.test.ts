@@ -54,7 +54,7 @@ describe('events of keys are those of redis-server', { skip }, () => {
     server = await RedisServer.start();
     redis = new RedisClient(server.port);
     theirs = await Hearer.to(server.port, '__key*__:*');
-    cluster = await TestCluster.start({ flags: ['--engine', 'memory'] });
+    cluster = await TestCluster.start({ flags: ['--engine', 'memory'], isPatient: true });
     clients = [0, 1, 2].map((index) => new RedisClient(cluster.respPort(index)));
     ours = await Hearer.to(cluster.respPort(2), '__key*__:*');
   });

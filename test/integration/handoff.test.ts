@@ -70,7 +70,7 @@ describe('handoff', () => {
 
   for (const nodes of [3, 5]) {
     it(`of ${nodes} nodes one is away for ${rows} writes, and is brought all it missed`, async (t) => {
-      const cluster = await TestCluster.start({ nodes });
+      const cluster = await TestCluster.start({ nodes, isPatient: true });
       ends.push(() => cluster.close());
       const last = nodes - 1;
       const others = Array.from({ length: last }, (_, i) => i);

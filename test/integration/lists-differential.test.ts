@@ -75,7 +75,7 @@ describe('lists get the replies of redis-server', { skip }, () => {
   }
 
   it('over three processes, each command at any of them', async () => {
-    const cluster = await TestCluster.start();
+    const cluster = await TestCluster.start({ isPatient: true });
     const clients = [0, 1, 2].map((index) => new RedisClient(cluster.port + index));
     const prng = new Prng(1);
     try {

@@ -120,7 +120,7 @@ describe('lost and damaged disks', () => {
 
   before(async () => {
     const flags = ['--durability', 'always', '--policy', 'PC/EC', '--partitions', '64'];
-    cluster = await TestCluster.start({ flags });
+    cluster = await TestCluster.start({ flags, isPatient: true });
     load = new Load(cluster);
     await load.fill(2000);
   });

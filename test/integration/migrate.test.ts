@@ -17,7 +17,7 @@ describe('from Redis to Dure', { skip: skipWithout('redis-server') }, () => {
   before(async () => {
     server = await RedisServer.start();
     redis = new RedisClient(server.port);
-    cluster = await TestCluster.start();
+    cluster = await TestCluster.start({ isPatient: true });
     dure = new RedisClient(cluster.respPort(1));
   });
 

@@ -106,7 +106,7 @@ describe('publish and subscribe as redis-server does', { skip }, () => {
   before(async () => {
     server = await RedisServer.start();
     port = server.port;
-    cluster = await TestCluster.start({ flags: ['--partitions', '64'] });
+    cluster = await TestCluster.start({ flags: ['--partitions', '64'], isPatient: true });
   });
   after(async () => {
     await cluster?.close();

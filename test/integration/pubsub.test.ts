@@ -98,7 +98,7 @@ describe('libraries for publish and subscribe', () => {
   };
 
   before(async () => {
-    cluster = await TestCluster.start({ flags: ['--partitions', '64'] });
+    cluster = await TestCluster.start({ flags: ['--partitions', '64'], isPatient: true });
     balancer = await Link.open(cluster.respPort(0));
     nodes = [0, 1, 2].map((index) => ({ host, port: cluster.respPort(index) }));
   });

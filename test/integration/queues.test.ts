@@ -141,8 +141,7 @@ describe('libraries for queues', () => {
   }
 
   before(async () => {
-    const settings = ['--partitions', '64', '--limits-request-timeout-ms', '10000'];
-    cluster = await TestCluster.start({ flags: settings });
+    cluster = await TestCluster.start({ flags: ['--partitions', '64'], isPatient: true });
     balancer = await Link.open(cluster.respPort(0));
     const client = new Redis(`redis://${host}:${cluster.respPort(1)}/1`);
     await client.call('DURE.POLICY', 'SET', '', 'PC/EC');

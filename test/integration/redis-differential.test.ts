@@ -393,7 +393,7 @@ describe('random commands get the replies of redis-server', { skip }, () => {
   }
 
   it('over three processes, each command at any of them', async () => {
-    const cluster = await TestCluster.start();
+    const cluster = await TestCluster.start({ isPatient: true });
     const clients = [0, 1, 2].map((index) => new RedisClient(cluster.port + index));
     try {
       await compare(redis, onCluster(clients, redis, 1), 1, 2500);

@@ -23,7 +23,7 @@ describe('dure repair', () => {
   let cluster: TestCluster;
 
   before(async () => {
-    cluster = await TestCluster.start({ nodes: 3 });
+    cluster = await TestCluster.start({ nodes: 3, isPatient: true });
   });
   after(() => cluster.close());
 

@@ -154,7 +154,7 @@ describe('scripts get the replies of redis-server', { skip }, () => {
   });
 
   it('over three processes', async () => {
-    const cluster = await TestCluster.start({ flags: ['--engine', 'memory'] });
+    const cluster = await TestCluster.start({ flags: ['--engine', 'memory'], isPatient: true });
     const client = new RedisClient(cluster.port + 1);
     try {
       await compare(theirs, (args) => client.ask(args), 1, 150);

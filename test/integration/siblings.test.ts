@@ -36,6 +36,7 @@ describe('siblings on real processes', () => {
         ...['--limits-siblings-max', String(siblingsMax)],
         ...['--limits-repair-interval-ms', '1000', '--limits-repair-share-max', '0.5', '--partitions', '64'],
       ],
+      isPatient: true,
     });
     clients = allNodes.map((i) => {
       const client = new Redis({

@@ -145,7 +145,7 @@ describe('SORT and LCS answer as those of redis-server', { skip: skipWithout('re
     it(`over one map, seed ${seed}`, () => compare((args) => redis.ask(args), askOneMap(), seed, 3000));
 
   it('over three processes, with keys in all slots', async () => {
-    const cluster = await TestCluster.start();
+    const cluster = await TestCluster.start({ isPatient: true });
     const clients = [0, 1, 2].map((index) => new RedisClient(cluster.respPort(index)));
     const prng = new Prng(1);
     try {

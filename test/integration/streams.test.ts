@@ -33,7 +33,7 @@ describe('streams', () => {
   };
 
   before(async () => {
-    cluster = await TestCluster.start();
+    cluster = await TestCluster.start({ isPatient: true });
   });
 
   after(async () => {

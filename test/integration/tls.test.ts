@@ -39,7 +39,7 @@ describe('TLS for clients', () => {
     const { cert, key } = writeSigned(folder, await made.sign(10));
     const own = ['--tls-certificate-file', cert, '--tls-key-file', key, '--tls-required', 'true'];
     const flags = [...own, '--insecure', 'false'];
-    cluster = await TestCluster.start({ flags });
+    cluster = await TestCluster.start({ flags, isPatient: true });
   });
   after(async () => {
     for (const close of closers) await close();

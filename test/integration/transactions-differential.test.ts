@@ -103,7 +103,7 @@ describe('transactions get the replies of redis-server', { skip }, () => {
   }
 
   it('over three processes, each connection at another', async () => {
-    const cluster = await TestCluster.start();
+    const cluster = await TestCluster.start({ isPatient: true });
     const clients = [0, 1].map((index) => new RedisClient(cluster.port + index));
     try {
       await compare(redis.map(ask), clients.map(ask), 1, 3000);

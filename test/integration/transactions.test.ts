@@ -89,7 +89,7 @@ describe('transactions without Redis', () => {
   let cluster: TestCluster;
 
   before(async () => {
-    cluster = await TestCluster.start();
+    cluster = await TestCluster.start({ isPatient: true });
   });
 
   after(() => cluster.close());
@@ -164,6 +164,17 @@ describe('transactions without Redis', () => {
     );
     assert.equal(printed.filter(({ by }) => by === 'here').length, 1);
   });
+});
+
+describe('a lock of the client', () => {
+  let cluster: TestCluster;
+
+  before(async () => {
+    // Not patient: the others are to take over from a node that is frozen.
+    cluster = await TestCluster.start();
+  });
+
+  after(() => cluster.close());
 
   async function watch(library: Library, during: (place: Protected) => Promise<void>): Promise<Protected> {
     const place = new Protected();
@@ -187,7 +198,7 @@ describe('transactions without Redis', () => {
     );
   };
 
-  it('make a lock that one holds at a time while the node that leads its slot is killed, and frozen', async () => {
+  it('is held by one at a time while the node that leads its slot is killed, and frozen', async () => {
     const owners = await ownersOf(cluster);
     assert.equal(owners.length, 3);
     const place = await watch(await import('../../client/index.ts'), async (seen) => {

@@ -63,7 +63,9 @@ describe('three zones', () => {
     const common = { nodeId: node.id, clusterName: 'zones', dataDir: join(directory, node.id), replicas: 3 };
     // R = W = 2 of three, and no stand-in may take the place of a zone.
     const policy = { r: 2, w: 2, quorum: 'strict' };
-    writeFileSync(file, JSON.stringify({ ...common, policy, log: { format: 'json' }, ...settings }));
+    // Seven nodes share the machine, and one may stand still for a second.
+    const limits = { requestTimeoutMs: '20s', silenceMaxMs: '20s' };
+    writeFileSync(file, JSON.stringify({ ...common, policy, limits, log: { format: 'json' }, ...settings }));
     node.process = new Started([...DURE, 'start', '--config', file]);
     await node.process.says(/node-ready/);
   }

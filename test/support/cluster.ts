@@ -15,7 +15,20 @@ export interface ClusterOptions {
   readonly nodes?: number;
   /** More words for the command line of `dure dev`. */
   readonly flags?: readonly string[];
+  /**
+   * Nodes wait for one that stands still, as it may for a second on a busy machine; else they give up on it, and answer `UNKNOWN` or
+   * `TRYAGAIN`. For tests of what is answered, not of when. A node that is killed is missed as soon as ever: its connections close.
+   */
+  readonly isPatient?: boolean;
 }
+
+const patience = ['--limits-request-timeout-ms', '20s', '--limits-silence-max-ms', '20s'];
+
+/** Flags for tests that freeze nodes: one that stands still for a second is waited for, and one that is frozen is given up soon. */
+export const SHORT_PATIENCE: readonly string[] = [
+  ...['--limits-request-timeout-ms', '10s'],
+  ...['--limits-silence-max-ms', '3s'],
+];
 
 export class TestCluster {
   /** The data directory, removed by `close`. */
@@ -31,7 +44,7 @@ export class TestCluster {
     this.directory = directory;
     this.port = port;
     this.count = options.nodes ?? 3;
-    this.#flags = options.flags ?? [];
+    this.#flags = [...(options.isPatient ? patience : []), ...(options.flags ?? [])];
     this.dev = this.#startDev();
   }
 
