@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { utf8Bytes } from '../../src/base/bytes.ts';
+import { untilLinked } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { Hearer } from '../support/hearer.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
@@ -18,7 +19,7 @@ describe('events of keys on three nodes', () => {
   const ask = async (at: number, ...args: string[]): Promise<string> => show(await clients[at]!.ask(args));
 
   before(async () => {
-    cluster = await TestCluster.start();
+    cluster = await TestCluster.start({ isPatient: true });
     clients = [0, 1, 2].map((index) => new RedisClient(cluster.respPort(index)));
     hearers = await Promise.all([0, 1].map((index) => Hearer.to(cluster.respPort(index), '__key*__:*')));
   });
@@ -99,6 +100,8 @@ describe('events of keys on three nodes', () => {
     await ask(1, 'SET', 'later', '1', 'PX', '12000');
     await cluster.kill(2);
     await cluster.restart(2);
+    // What it tells before it knows who listens is lost.
+    await untilLinked([0, 1, 2].map((index) => cluster.node(index).httpPort));
     clients[2]!.end();
     clients[2] = new RedisClient(cluster.respPort(2));
     assert.match(await ask(2, 'CONFIG', 'GET', setting), /"g\$xK"/);

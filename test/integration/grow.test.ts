@@ -10,7 +10,8 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import type { Redis } from 'ioredis';
 import { httpCall, wholeText } from '../../src/main/http-call.ts';
-import { TestCluster } from '../support/cluster.ts';
+import { untilAway } from '../support/away.ts';
+import { SHORT_PATIENCE, TestCluster } from '../support/cluster.ts';
 import { LightLoad, plainRedis } from '../support/light-load.ts';
 import { freePortBase } from '../support/ports.ts';
 import { DURE, isAlive, run, Started } from '../support/process.ts';
@@ -19,7 +20,7 @@ import { until } from '../support/wait.ts';
 
 const changeMaxMs = 60_000;
 /** Few partitions: comparing them takes most of the time of a change. Who joins is told how many there are. */
-const flags: readonly string[] = ['--partitions', '128'];
+const flags: readonly string[] = ['--partitions', '128', ...SHORT_PATIENCE];
 const keysMost = 3000;
 const keyOf = (i: number): string => `key:${i}`;
 
@@ -97,7 +98,7 @@ describe('a cluster of processes', () => {
     };
     const flags = Object.entries(own).flatMap(([name, value]) => [name, String(value)]);
     return (words = []) => {
-      const started = new Started([...DURE, 'start', ...flags, ...words]);
+      const started = new Started([...DURE, 'start', ...flags, ...SHORT_PATIENCE, ...words]);
       ends.push(() => (started.ended ? undefined : started.end('SIGKILL')));
       return started;
     };
@@ -174,6 +175,8 @@ describe('a cluster of processes', () => {
     await fourth.says(/node-ready/);
     await steadyTopology([...http, port + 2003], ['n1', 'n2', 'n3', 'n4']);
     await cluster.kill(2);
+    // One that is still taken to be there is not removed.
+    await untilAway([http[0]!, http[1]!, port + 2003], 'n3');
     const asked = await post(http[0]!, '/v1/nodes/n3/remove');
     assert.equal(asked.status, 200, asked.text);
     await steadyTopology([http[0]!, http[1]!, port + 2003], ['n1', 'n2', 'n4']);

@@ -12,10 +12,9 @@ import { isDeepStrictEqual } from 'node:util';
 import { byteString } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { httpCall, wholeText } from '../../src/main/http-call.ts';
-import type { NodeStatus } from '../../src/node/api/status.ts';
 import type { RespValue } from '../../src/resp/value.ts';
 import { PART_LIMITS } from '../../src/rows/parts.ts';
-import { untilAway } from '../support/away.ts';
+import { untilAway, untilLinked } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { CollectionCommands } from '../support/collection-commands.ts';
 import { comparable, itemsOf } from '../support/comparable.ts';
@@ -160,16 +159,6 @@ async function untilHeld(redisPort: number, port: number): Promise<void> {
       60_000,
     );
   });
-}
-
-/** Waits until each of these nodes sends requests to all members, and vouches for what it holds. */
-async function untilLinked(httpPorts: readonly number[]): Promise<void> {
-  for (const port of httpPorts) {
-    await until(async () => {
-      const { members, past } = (await (await fetch(`http://127.0.0.1:${port}/status`)).json()) as NodeStatus;
-      return members.every(({ reachable }) => reachable) && past!.whole;
-    }, `the node at HTTP port ${port} is whole and reaches all`);
-  }
 }
 
 async function play(seed: number, test: TestContext): Promise<void> {

@@ -10,7 +10,8 @@ import { Redis } from 'ioredis';
 import { createClient } from 'redis';
 import { connect as connectDure } from '../../client/index.ts';
 import type { PoliciesStatus } from '../../src/node/api/status.ts';
-import { TestCluster } from '../support/cluster.ts';
+import { untilLinked } from '../support/away.ts';
+import { SHORT_PATIENCE, TestCluster } from '../support/cluster.ts';
 import { DURE } from '../support/process.ts';
 import { delay, until } from '../support/wait.ts';
 
@@ -27,7 +28,7 @@ describe('policies at run time', () => {
   const clients: Redis[] = [];
 
   before(async () => {
-    cluster = await TestCluster.start();
+    cluster = await TestCluster.start({ flags: SHORT_PATIENCE });
     for (const index of [0, 1, 2]) await connect(index);
   });
   after(async () => {
@@ -324,7 +325,7 @@ describe('policies at run time', () => {
     await Promise.all(keys.map((key) => at(0).set(key, 'early')));
     await Promise.all([1, 2].map((index) => cluster.restart(index)));
     for (const index of [1, 2]) await connect(index);
-    await until(async () => (await awayAt(0)) === 0, 'n1 reaches both');
+    await untilLinked([0, 1, 2].map((index) => cluster.node(index).httpPort));
     assert.deepEqual((await set(1, 'gap:', 'PC/EC')).missed, []);
     const repair = dure('repair');
     assert.equal(repair.code, 0, repair.complaints);

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { ErrorReply } from '../../src/resp/value.ts';
+import { untilLinked } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { until } from '../support/wait.ts';
@@ -13,12 +14,12 @@ describe('scripts on three nodes', () => {
   let cluster: TestCluster;
   let clients: RedisClient[] = [];
   const ask = async (at: number, ...args: string[]): Promise<string> => show(await clients[at]!.ask(args));
+  /** A node tells and asks only those that it reaches. */
+  const linked = (): Promise<void> => untilLinked([0, 1, 2].map((index) => cluster.node(index).httpPort));
 
   before(async () => {
     // Where much else runs, the processor time of a script takes its time.
-    cluster = await TestCluster.start({
-      flags: ['--limits-request-timeout-ms', '20s', '--limits-silence-max-ms', '20s'],
-    });
+    cluster = await TestCluster.start({ isPatient: true });
     clients = [0, 1, 2].map((index) => new RedisClient(cluster.respPort(index)));
   });
 
@@ -32,6 +33,7 @@ describe('scripts on three nodes', () => {
     for (const at of [1, 2]) assert.equal(await ask(at, 'EVALSHA', one, '1', 'a'), '1');
     await cluster.kill(0);
     await cluster.restart(0);
+    await linked();
     clients[0]!.end();
     clients[0] = new RedisClient(cluster.respPort(0));
     await until(
@@ -66,7 +68,7 @@ describe('scripts on three nodes', () => {
     );
     for (const at of [0, 1, 2]) await cluster.kill(at);
     await Promise.all([0, 1, 2].map((at) => cluster.restart(at)));
-    await cluster.ready();
+    await linked();
     for (const client of clients) client.end();
     clients = [0, 1, 2].map((index) => new RedisClient(cluster.respPort(index)));
     for (const at of [0, 1, 2]) {
