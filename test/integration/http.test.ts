@@ -14,9 +14,11 @@ type Json = Record<string, unknown>;
 
 const SIBLINGS = `consistency=${encodeURIComponent('PA/EC SIBLINGS')}`;
 const JSON_TYPE = { 'content-type': 'application/json' };
+/** Of a key that is read, and then waited for to expire: a busy machine may stand still in between. */
+const shortLifeMs = 3000;
 
 describe('the data API of three nodes', async () => {
-  const cluster = await TestCluster.start();
+  const cluster = await TestCluster.start({ isPatient: true });
   const redis = new Redis({ port: cluster.respPort(1), lazyConnect: false, maxRetriesPerRequest: 2 });
   redis.on('error', () => {});
   after(async () => {
@@ -91,9 +93,12 @@ describe('the data API of three nodes', async () => {
     assert.equal(await put(0, 'ttl?ttl=60s', 'x'), 204);
     const left = await redis.pttl('ttl');
     assert.ok(left > 50_000 && left <= 60_000, `${left} ms`);
-    await redis.set('ttl', 'x', 'PX', 700);
+    const from = Date.now();
+    await redis.set('ttl', 'x', 'PX', shortLifeMs);
+    const to = Date.now();
     const end = (await ask(2, '/keys/ttl')).headers.get('dure-expires-at')!;
-    assert.ok(Math.abs(Date.parse(end) - Date.now() - 700) < 600, end);
+    const setAt = Date.parse(end) - shortLifeMs;
+    assert.ok(from <= setAt && setAt <= to, `${end}: set at ${setAt}, not from ${from} to ${to}`);
     await until(async () => (await ask(1, '/keys/ttl')).status === 404, 'the key has expired');
     assert.ok(Date.now() >= Date.parse(end));
     assert.equal(await redis.exists('ttl'), 0);
@@ -188,8 +193,9 @@ describe('the data API of three nodes', async () => {
   });
 
   it('an ETag of a value that has expired matches nothing', async () => {
-    await put(0, 'session?ttl=300ms', 'x');
-    const tag = (await ask(1, '/keys/session')).headers.get('etag')!;
+    await put(0, `session?ttl=${shortLifeMs}ms`, 'x');
+    const tag = (await ask(1, '/keys/session')).headers.get('etag');
+    assert.ok(tag !== null, 'it was read in time');
     await until(async () => (await ask(2, '/keys/session')).status === 404, 'it has expired');
     assert.equal(await put(0, 'session', 'y', { 'if-match': tag }), 412);
     assert.equal((await ask(1, '/keys/session')).status, 404);
