@@ -10,7 +10,6 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import type { Redis } from 'ioredis';
 import { httpCall, wholeText } from '../../src/main/http-call.ts';
-import { untilAway } from '../support/away.ts';
 import { SHORT_PATIENCE, TestCluster } from '../support/cluster.ts';
 import { LightLoad, plainRedis } from '../support/light-load.ts';
 import { freePortBase } from '../support/ports.ts';
@@ -175,8 +174,6 @@ describe('a cluster of processes', () => {
     await fourth.says(/node-ready/);
     await steadyTopology([...http, port + 2003], ['n1', 'n2', 'n3', 'n4']);
     await cluster.kill(2);
-    // One that is still taken to be there is not removed.
-    await untilAway([http[0]!, http[1]!, port + 2003], 'n3');
     const asked = await post(http[0]!, '/v1/nodes/n3/remove');
     assert.equal(asked.status, 200, asked.text);
     await steadyTopology([http[0]!, http[1]!, port + 2003], ['n1', 'n2', 'n4']);
