@@ -109,7 +109,10 @@ export class NodeDriver implements Turn {
     this.#turns += 1;
     this.#node.endTurn();
     for (const flush of this.#flushes) flush();
-    if (this.#intervalMs !== this.#tickMs && !this.#node.isQuiet) this.#tickEvery(this.#tickMs);
+    if (this.#intervalMs === this.#tickMs || this.#node.isQuiet) return;
+    // A tick that is overdue will not come any more.
+    this.#noteLateness();
+    this.#tickEvery(this.#tickMs);
   }
 
   #tickEvery(intervalMs: number): void {
@@ -121,13 +124,17 @@ export class NodeDriver implements Turn {
     this.#timer.unref();
   }
 
-  #tick(): void {
+  #noteLateness(): void {
     const now = this.#clock.monotonic();
     const late = Math.max(0, now - this.#tickAt - this.#intervalMs);
     this.#tickAt = now;
     this.#lateMs = late;
     this.#lagMs += (late - this.#lagMs) / 20;
     if (late >= lateToldMs) this.onLate?.(late);
+  }
+
+  #tick(): void {
+    this.#noteLateness();
     this.#node?.tick();
     if (this.#stopped) return;
     if (this.#node?.isQuiet !== true) {

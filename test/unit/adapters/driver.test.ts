@@ -93,6 +93,23 @@ describe('NodeDriver', () => {
     driver.stop();
   });
 
+  it('tells of a standstill of a quiet node that is busy afterwards', async () => {
+    let [ticks, stoodMs] = [0, 0];
+    const stopped = { wall: () => clock.wall(), monotonic: () => clock.monotonic() + stoodMs };
+    const driver = new NodeDriver({ clock: stopped, tickMs: 2, quietTickMs: 600_000 });
+    const told: number[] = [];
+    driver.onLate = (milliseconds) => told.push(milliseconds);
+    const node = { endTurn: () => {}, tick: () => (ticks += 1), isQuiet: true };
+    driver.start(node);
+    await until(() => ticks >= 4, 'quiet ticks');
+    stoodMs = 700_000;
+    node.isQuiet = false;
+    driver.wake();
+    await until(() => ticks > 4, 'ticks of a busy node');
+    driver.stop();
+    assert.equal(told.filter((milliseconds) => milliseconds >= 100_000).length, 1);
+  });
+
   it('runs the turn that was asked for when it stops, and none after', async () => {
     let turns = 0;
     const driver = new NodeDriver({ clock });
