@@ -18,19 +18,19 @@ import {
   writeScriptForget,
   writeScriptSource,
 } from '../../wire/script-messages.ts';
+import type { NodeLimits } from '../api/options.ts';
 import type { ScriptsApi } from '../api/scripts.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link, Links } from '../peers/links.ts';
 import { knowsScripts } from '../peers/protocol-5.ts';
 import type { ScriptBook } from '../shared/script-book.ts';
 
-/** A node that does not answer is not waited for any longer, milliseconds. */
-const answerMs = 500;
 const noSource = new Uint8Array(0);
 
 /** What it needs of its node: `NodeContext` has it. */
 export interface ScriptsNeeds {
   readonly links: Pick<Links, 'all' | 'writer'>;
+  readonly limits: Pick<NodeLimits, 'requestTimeoutMs'>;
   readonly scripts: ScriptBook;
   /** Monotonic milliseconds. */
   now(): number;
@@ -69,8 +69,9 @@ export class ScriptHandler implements FamilyHandler, ScriptsApi {
       writeScriptAsk(writer, this.#id, sha);
       waiting.add(link);
     });
+    const deadline = this.#context.now() + this.#context.limits.requestTimeoutMs;
     if (waiting.size === 0) done(undefined);
-    else this.#questions.set(this.#id, { sha, waiting, deadline: this.#context.now() + answerMs, done });
+    else this.#questions.set(this.#id, { sha, waiting, deadline, done });
   }
 
   note(script: Script): void {

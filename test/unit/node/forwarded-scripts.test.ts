@@ -66,3 +66,16 @@ describe('a script that is run at another node', () => {
     cluster.finish();
   });
 });
+
+it('a node that alone knows a script is waited for as long as for any request', () => {
+  const cluster = new PumpedCluster();
+  cluster.node('n1').scripts.note({ sha, source: bytesOf(text) });
+  cluster.hold('n1', 'n2');
+  const found: (number | undefined)[] = [];
+  cluster.node('n2').scripts.find(sha, (script) => found.push(script?.source.length));
+  cluster.advance(700);
+  cluster.releaseAll();
+  cluster.pump();
+  assert.deepEqual(found, [text.length]);
+  cluster.finish();
+});
