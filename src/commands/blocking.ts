@@ -7,9 +7,11 @@
 
 import { type ByteString, byteString, bytesOf } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
+import type { CollectionDone } from '../node/api/api.ts';
 import { formatDouble, parseDouble } from '../resp/number.ts';
 import { type DoubleReply, ErrorReply, NULL_ARRAY, type RespValue } from '../resp/value.ts';
 import { slotOf } from '../ring/slots.ts';
+import { KIND_LIST, KIND_SORTED_SET, KIND_STREAM } from '../rows/names.ts';
 import { refuse } from './arguments.ts';
 import { Call, type CallRunner, type Handler, type HandlerTable } from './command.ts';
 import { storedKeysOf } from './keys-of.ts';
@@ -23,6 +25,15 @@ const errorTimeout = errorReply('ERR timeout is not a float or out of range');
 const errorTimeoutLarge = errorReply('ERR timeout is out of range');
 const errorTimeoutNegative = errorReply('ERR timeout is negative');
 const errorUnblocked = new ErrorReply('UNBLOCKED', 'client unblocked via CLIENT UNBLOCK');
+
+/** What the commands of a group wait for. */
+const kindsAwaited: ReadonlyMap<string, number> = new Map([
+  ['list', KIND_LIST],
+  ['sorted-set', KIND_SORTED_SET],
+  ['stream', KIND_STREAM],
+]);
+/** XREADGROUP GROUP group consumer */
+const consumerAt = 3;
 
 /** A plain command that takes something from its keys, or answers null: its name and arguments. */
 type Trial = readonly Uint8Array[];
@@ -41,11 +52,11 @@ export interface Blocking {
 }
 
 /** Seconds, with fractions, as milliseconds. */
-function timeoutOf(bytes: Uint8Array): number {
+function timeoutOf(bytes: Uint8Array, wall: number): number {
   const seconds = parseDouble(byteString(bytes)) ?? refuse(errorTimeout);
   const milliseconds = Math.ceil(seconds * 1000);
   if (milliseconds < 0) refuse(errorTimeoutNegative);
-  return milliseconds > 2 ** 63 ? refuse(errorTimeoutLarge) : milliseconds;
+  return wall + milliseconds >= 2 ** 63 ? refuse(errorTimeoutLarge) : milliseconds;
 }
 
 /** Carries out a plain command in the place of a call, and gives its reply. */
@@ -74,33 +85,75 @@ function isNothing(reply: RespValue): boolean {
   return reply === null || reply === NULL_ARRAY;
 }
 
-/** Whether a command did nothing for sure: a node may be away, or the key hold something else. */
-function isRefusal(reply: RespValue): boolean {
-  return reply instanceof ErrorReply && reply.code !== 'UNKNOWN';
+/** What a node that is away, or a disk, is to blame for: nothing was done, and the same command may succeed later. */
+const passingErrors: ReadonlySet<string> = new Set(['TRYAGAIN', 'LOADING', 'MISCONF', 'OOM']);
+
+/**
+ * Tries for a client that has waited, and answers null where it is to go on waiting. A key that has become something else does not end
+ * the wait, as in Redis. But once there is what the client waits for, it is told why it cannot have it (the destination of BLMOVE is no
+ * list): else it would stand in the way of those behind it for ever.
+ */
+function performAgain(
+  call: Call,
+  trial: Trial,
+  awaited: readonly ByteString[],
+  done: (reply: RespValue) => void,
+): void {
+  const { command, context, data, requestOptions, session } = call;
+  const tell = (reply: RespValue): void =>
+    done(reply instanceof ErrorReply && passingErrors.has(reply.code) ? null : reply);
+  perform(call, trial, (reply) => {
+    // The group of a reader is gone with its stream.
+    if (!(reply instanceof ErrorReply) || reply.code !== 'WRONGTYPE' || command.fullName === 'xreadgroup') {
+      tell(reply);
+      return;
+    }
+    const named = new Set(storedKeysOf(context.table.find(trial[0]!)!, trial, session.database));
+    const keys = awaited.filter((key) => named.has(key));
+    const kind = kindsAwaited.get(command.spec.group);
+    let left = keys.length;
+    let isThere = false;
+    const found: CollectionDone = (_, collection) => {
+      isThere ||= collection?.kind === kind;
+      if (--left > 0) return;
+      // Once more, since it may have come after the refusal.
+      if (isThere) perform(call, trial, tell);
+      else done(null);
+    };
+    for (const key of keys) data.readCollection(key, requestOptions, found, true);
+  });
 }
 
 /**
  * Tries one after the other, up to the first that gets something or fails.
- * @param isPatient what is refused is passed by
+ * @param awaited the keys that the client has waited for; left out at its first try
  */
 function tryEach(
   call: Call,
   trials: readonly Trial[],
   done: (reply: RespValue) => void,
-  isPatient = false,
+  awaited?: readonly ByteString[],
   at = 0,
 ): void {
-  perform(call, trials[at]!, (reply) => {
-    const isPassed = isNothing(reply) || (isPatient && isRefusal(reply));
-    if (isPassed && at + 1 < trials.length) tryEach(call, trials, done, isPatient, at + 1);
+  const tried = (reply: RespValue): void => {
+    if (isNothing(reply) && at + 1 < trials.length) tryEach(call, trials, done, awaited, at + 1);
     else done(reply);
-  });
+  };
+  if (awaited === undefined) perform(call, trials[at]!, tried);
+  else performAgain(call, trials[at]!, awaited, tried);
+}
+
+/** See `Waiter.wish`. What a reader of streams finds depends on its ids and its group, but not on which consumer it is. */
+function wishOf({ command }: Call, [trial]: readonly Trial[]): string {
+  if (command.spec.group !== 'stream') return command.spec.group;
+  const words = command.fullName === 'xreadgroup' ? trial!.toSpliced(consumerAt, 1) : trial!;
+  return JSON.stringify(words.map((word) => byteString(word)));
 }
 
 /** Carries out a command that may wait. */
 export function block(call: Call, { trials, keys, timeout, render, putBack }: Blocking): void {
   const { waiting, session } = call;
-  const timeoutMs = typeof timeout === 'number' ? timeout : timeoutOf(timeout);
+  const timeoutMs = typeof timeout === 'number' ? timeout : timeoutOf(timeout, call.data.wall());
   const answer = (reply: RespValue): void => {
     const isPlain = render === undefined || isNothing(reply) || reply instanceof ErrorReply;
     call.reply(isPlain ? reply : render(reply));
@@ -113,6 +166,7 @@ export function block(call: Call, { trials, keys, timeout, render, putBack }: Bl
   waiting.enter({
     session,
     keys,
+    wish: wishOf(call, trials),
     deadline: timeoutMs === 0 ? Infinity : call.node.monotonic() + timeoutMs,
     attempt(done) {
       // Their rights may have changed while they waited.
@@ -121,7 +175,7 @@ export function block(call: Call, { trials, keys, timeout, render, putBack }: Bl
         done(() => call.reply(refusal));
         return;
       }
-      const isPatient = !isFirst;
+      const awaited = isFirst ? undefined : keys;
       isFirst = false;
       const tried = (reply: RespValue): void => {
         const taken = (): void => {
@@ -129,9 +183,9 @@ export function block(call: Call, { trials, keys, timeout, render, putBack }: Bl
           if (isLost && putBack !== undefined) perform(call, putBack(reply), () => {});
           answer(reply);
         };
-        done(isNothing(reply) || (isPatient && isRefusal(reply)) ? undefined : taken);
+        done(isNothing(reply) ? undefined : taken);
       };
-      tryEach(call, trials, tried, isPatient);
+      tryEach(call, trials, tried, awaited);
     },
     giveUp: (isError) => call.reply(isError ? errorUnblocked : NULL_ARRAY),
   });

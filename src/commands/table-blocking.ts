@@ -4,14 +4,16 @@
 
 import type { CommandSpec } from './command.ts';
 
-const inOneSlot = 'The keys must lie in one slot: give them a common `{tag}`.';
-const bySlot = 'Keys in several slots are tried slot by slot, in their order.';
+const waits =
+  'Who waits is served shortly after the write that brings an element, not with it: the next command of the writer may still find that element. The timeout is decimal.';
+const inOneSlot = `The keys must lie in one slot: give them a common \`{tag}\`. ${waits}`;
+const bySlot = `Keys in several slots are tried slot by slot, in their order. ${waits}`;
 
 export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'blpop',
     arity: -3,
-    flags: 'write noscript blocking',
+    flags: 'write blocking',
     keys: { first: 1, last: -2, step: 1, flags: 'RW access delete' },
     categories: 'write list slow blocking',
     group: 'list',
@@ -25,7 +27,7 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'brpop',
     arity: -3,
-    flags: 'write noscript blocking',
+    flags: 'write blocking',
     keys: { first: 1, last: -2, step: 1, flags: 'RW access delete' },
     categories: 'write list slow blocking',
     group: 'list',
@@ -39,7 +41,7 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'blmove',
     arity: 6,
-    flags: 'write denyoom noscript blocking',
+    flags: 'write denyoom blocking',
     keys: { first: 1, last: 2, step: 1, flags: 'RW access delete; RW insert' },
     categories: 'write list slow blocking',
     group: 'list',
@@ -54,7 +56,7 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'brpoplpush',
     arity: 4,
-    flags: 'write denyoom noscript blocking',
+    flags: 'write denyoom blocking',
     keys: { first: 1, last: 2, step: 1, flags: 'RW access delete; RW insert' },
     categories: 'write list slow blocking',
     group: 'list',
@@ -83,7 +85,7 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'bzpopmin',
     arity: -3,
-    flags: 'write noscript blocking fast',
+    flags: 'write blocking fast',
     keys: { first: 1, last: -2, step: 1, flags: 'RW access delete' },
     categories: 'write sortedset fast blocking',
     group: 'sorted-set',
@@ -98,7 +100,7 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'bzpopmax',
     arity: -3,
-    flags: 'write noscript blocking fast',
+    flags: 'write blocking fast',
     keys: { first: 1, last: -2, step: 1, flags: 'RW access delete' },
     categories: 'write sortedset fast blocking',
     group: 'sorted-set',

@@ -5,6 +5,8 @@
  * key has changed, wherever that was. Who came first at a key tries first, and when they got something the next one does. If there was
  * more, each that gets something lets two others try: a flood of elements finds its takers in a few round trips, and a single one does
  * not wake everybody. A word may be lost, so each key is also tried about once a second.
+ *
+ * Only those who want the same of a key stand in one queue. That the first found no list says nothing to who waits for a sorted set.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -15,13 +17,15 @@ import type { Session } from './session.ts';
 
 /** How often a key is tried without a word, milliseconds. */
 const retryMs = 1000;
-/** Keys that are tried so at once: where there are more, each waits longer. */
+/** Queues that are tried so at once: where there are more, each waits longer. */
 const retriesMax = 500;
 
 /** A command that waits. */
 export interface Waiter {
   readonly session: Session;
   readonly keys: readonly ByteString[];
+  /** What it wants of its keys: where one finds nothing, neither would another with the same wish. */
+  readonly wish: string;
   /** Monotonic milliseconds; Infinity for never. */
   readonly deadline: number;
   /** Tries to get something, in the order of the keys. `done` is given what answers it; undefined where there was nothing. */
@@ -45,7 +49,8 @@ interface Place {
 
 /** Who waits for one key. */
 interface Line {
-  readonly places: Set<Place>;
+  /** By their wish; none is empty. */
+  readonly queues: Map<string, Set<Place>>;
   /** Whether this node is told of changes of the key. */
   heard: 'no' | 'soon' | 'yes';
 }
@@ -68,16 +73,17 @@ export class WaitingClients implements Subscriber {
   enter(waiter: Waiter): void {
     const names = [...new Set(waiter.keys.map(topicOfKey))];
     const place: Place = { waiter, names, isTrying: false, isCalled: false, isNext: false, end: undefined };
-    const { session, deadline } = waiter;
+    const { session, deadline, wish } = waiter;
     session.blocked = true;
     session.unblock = (isError) => this.#end(place, isError ? 'error' : 'nothing');
     this.#places.add(place);
     let isFirst = false;
     for (const name of names) {
-      const line: Line = this.#lines.get(name) ?? { places: new Set(), heard: 'no' };
+      const line: Line = this.#lines.get(name) ?? { queues: new Map(), heard: 'no' };
       this.#lines.set(name, line);
-      line.places.add(place);
-      if (line.places.size === 1) isFirst = true;
+      const queue = line.queues.get(wish) ?? new Set();
+      line.queues.set(wish, queue.add(place));
+      if (queue.size === 1) isFirst = true;
     }
     this.#lookAt = Math.min(this.#lookAt, deadline);
     if (!this.#isPolling) {
@@ -91,18 +97,27 @@ export class WaitingClients implements Subscriber {
 
   /** A key has changed. */
   take({ name }: Message): void {
-    this.#call([name], 1, true);
+    this.#callFirst([name]);
   }
 
-  /**
-   * Lets those try who come first at each key.
-   * @param isNews what they see who try just now may be old; else those who come next are meant
-   */
-  #call(names: readonly ByteString[], count: number, isNews: boolean): void {
+  /** Lets the first of each queue at these keys try. */
+  #callFirst(names: readonly ByteString[]): void {
+    const queues = names.flatMap((name) => [...(this.#lines.get(name)?.queues.values() ?? [])]);
+    this.#call(queues, 1, true);
+  }
+
+  /** Lets so many try of those who stood behind one that left. */
+  #callNext({ names, waiter }: Place, count: number): void {
+    const queues = names.map((name) => this.#lines.get(name)?.queues.get(waiter.wish) ?? []);
+    this.#call(queues, count, false);
+  }
+
+  /** @param isNews what they see who try just now may be old; else those who come next are meant */
+  #call(queues: readonly Iterable<Place>[], count: number, isNews: boolean): void {
     const called = new Set<Place>();
-    for (const name of names) {
+    for (const queue of queues) {
       let left = count;
-      for (const place of this.#lines.get(name)?.places ?? []) {
+      for (const place of queue) {
         if (left === 0) break;
         if (place.isTrying && !isNews) continue;
         called.add(place);
@@ -119,12 +134,12 @@ export class WaitingClients implements Subscriber {
   }
 
   #try(place: Place): void {
-    const { waiter, names } = place;
+    const { waiter } = place;
     // Who was called beside it may have left by now.
     if (!this.#places.has(place)) return;
     if (waiter.session.closed) {
       this.#end(place, 'nothing');
-      this.#call(names, 1, false);
+      this.#callNext(place, 1);
       return;
     }
     place.isTrying = true;
@@ -134,7 +149,7 @@ export class WaitingClients implements Subscriber {
       if (answer !== undefined) {
         this.#leave(place);
         answer();
-        this.#call(names, place.isNext ? 2 : 1, false);
+        this.#callNext(place, place.isNext ? 2 : 1);
       } else if (place.end !== undefined) this.#end(place, place.end);
       else if (place.isCalled) this.#try(place);
       else this.#listen(place);
@@ -149,7 +164,7 @@ export class WaitingClients implements Subscriber {
     for (const line of lines) line.heard = 'soon';
     this.#node.pubsub.subscribe(TOPIC_NODES, unheard, this, (error) => {
       for (const line of lines) line.heard = error === undefined ? 'yes' : 'no';
-      if (error === undefined) this.#call(unheard, 1, true);
+      if (error === undefined) this.#callFirst(unheard);
     });
   }
 
@@ -162,11 +177,15 @@ export class WaitingClients implements Subscriber {
   }
 
   #leave(place: Place): void {
-    const { session } = place.waiter;
+    const { session, wish } = place.waiter;
     this.#places.delete(place);
     session.blocked = false;
     session.unblock = undefined;
-    for (const name of place.names) this.#lines.get(name)?.places.delete(place);
+    for (const name of place.names) {
+      const queues = this.#lines.get(name)?.queues;
+      const queue = queues?.get(wish);
+      if (queue?.delete(place) && queue.size === 0) queues!.delete(wish);
+    }
   }
 
   /** @returns whether there is nothing left to look after */
@@ -190,9 +209,11 @@ export class WaitingClients implements Subscriber {
   #retry(now: number): void {
     this.#retryAt = now + retryMs;
     const names: ByteString[] = [];
+    let tries = 0;
     for (const [name, line] of this.#lines) {
-      if (line.places.size > 0) {
-        if (names.length < retriesMax) names.push(name);
+      if (line.queues.size > 0) {
+        if (tries < retriesMax) names.push(name);
+        tries += line.queues.size;
       } else if (line.heard !== 'soon') {
         this.#lines.delete(name);
         if (line.heard === 'yes') this.#node.pubsub.unsubscribe(TOPIC_NODES, [name], this);
@@ -204,6 +225,6 @@ export class WaitingClients implements Subscriber {
       this.#lines.delete(name);
       this.#lines.set(name, line);
     }
-    this.#call(names, 1, true);
+    this.#callFirst(names);
   }
 }

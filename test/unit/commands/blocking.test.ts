@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { CodedError } from '../../../src/base/errors.ts';
 import { FakeClient, fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 
@@ -187,6 +188,65 @@ describe('a blocking pop', () => {
     assert.match(world.begin('blpop s -1')(), /timeout is negative/);
   });
 
+  it('is told why it cannot have what has come, and makes way for the next', () => {
+    const world = new World();
+    const [mover, popper, last] = [
+      'blmove {t}in {t}out left left 0',
+      'blpop {t}out {t}in 0',
+      'brpop {t}in 0',
+    ].map((line) => world.begin(line));
+    world.ask('set {t}out text');
+    world.pass(1000);
+    assert.deepEqual([mover!(), popper!(), last!()], ['waits', 'waits', 'waits']);
+    world.ask('rpush {t}in a b');
+    assert.match(mover!(), /^-WRONGTYPE/);
+    assert.match(popper!(), /^-WRONGTYPE/);
+    assert.equal(last!(), '*2|$5|{t}in|$1|b|');
+    assert.equal(world.ask('lrange {t}in 0 -1'), '*1|$1|a|');
+  });
+
+  it('goes on waiting while a quorum is away, and not after an error that stays', () => {
+    const world = new World();
+    const answer = world.begin('blpop q 0');
+    world.node.failures.push(new CodedError('quorum-unreachable', 'fail', 'too few'));
+    world.pass(1000);
+    assert.deepEqual([answer(), world.node.failures.length], ['waits', 0]);
+    world.node.failures.push(new CodedError('invalid', 'fail', 'too much'));
+    world.pass(1000);
+    assert.match(answer(), /^-ERR too much/);
+  });
+
+  it('does not stand behind who waits for another type under the same key', () => {
+    const world = new World();
+    const [ofList, ofScores] = ['blpop k 0', 'bzpopmin k 0'].map((line) => world.begin(line));
+    world.ask('zadd k 7 m');
+    assert.deepEqual([ofList!(), ofScores!()], ['waits', '*3|$1|k|$1|m|$1|7|']);
+    world.ask('rpush k e');
+    assert.equal(ofList!(), '*2|$1|k|$1|e|');
+  });
+
+  it('refuses a timeout whose end 64 bits do not hold', () => {
+    const world = new World();
+    assert.equal(world.begin('blpop q 9223372036000000')(), '-ERR timeout is out of range|');
+    assert.equal(world.begin('blpop q 9000000000000000')(), 'waits');
+  });
+
+  it('does not wait in a script', () => {
+    const world = new World();
+    const run = (words: string): string =>
+      world.client().askArgs(['eval', 'return redis.call(unpack(ARGV))', '1', '{t}a', ...words.split(' ')]);
+    const ofLists = [
+      'blpop {t}a 0',
+      'brpop {t}a 0',
+      'blmove {t}a {t}a left left 0',
+      'brpoplpush {t}a {t}a 0',
+    ];
+    for (const words of [...ofLists, 'bzpopmin {t}a 0', 'bzpopmax {t}a 0'])
+      assert.equal(run(words), '$-1|', words);
+    world.ask('rpush {t}a x');
+    assert.equal(run('blpop {t}a 0'), '*2|$4|{t}a|$1|x|');
+  });
+
   it('takes members of sorted sets by their score', () => {
     const world = new World();
     const lines = ['bzpopmin z other 0', 'bzpopmax z 0', 'bzmpop 0 2 other z min count 2', 'bzpopmin z 0'];
@@ -212,5 +272,39 @@ describe('a blocking pop', () => {
     const lines = ['blpop a 0', 'blpop a b c 0', 'blmove {a}1 {a}2 left left 0', 'blmpop 0 2 a b left'];
     for (const line of ['multi', ...lines]) world.ask(line);
     assert.equal(world.ask('exec'), '*4|*-1|*-1|$-1|*-1|');
+  });
+});
+
+describe('a reader of a stream', () => {
+  it('does not stand behind who reads from another id, or for another group', () => {
+    const world = new World();
+    for (const line of ['xadd s 1-0 f v', 'xgroup create s late 9-0', 'xgroup create s early 1-0'])
+      world.ask(line);
+    const ahead = ['xread block 0 streams s 9-0', 'xreadgroup group late c block 0 streams s >'].map((line) =>
+      world.begin(line),
+    );
+    assert.match(world.begin('xread block 0 streams s 0')(), /1-0/);
+    const [first, second] = ['c1', 'c2'].map((name) =>
+      world.begin(`xreadgroup group early ${name} block 0 streams s >`),
+    );
+    world.ask('xadd s 2-0 f v');
+    assert.match(first!(), /2-0/);
+    assert.deepEqual([second!(), ...ahead.map((answer) => answer())], ['waits', 'waits', 'waits']);
+  });
+
+  it('is told that its group is gone; one without a group waits for the next stream', () => {
+    for (const [line, error] of [
+      ['del s', /^-NOGROUP/],
+      ['xgroup destroy s g', /^-NOGROUP/],
+      ['set s text', /^-WRONGTYPE/],
+    ] as const) {
+      const world = new World();
+      world.ask('xgroup create s g 0 mkstream');
+      const ofGroup = world.begin('xreadgroup group g c block 0 streams s >');
+      const alone = world.begin('xread block 0 streams s 0');
+      world.ask(line);
+      assert.match(ofGroup(), error, line);
+      assert.equal(alone(), 'waits', line);
+    }
   });
 });
