@@ -8,24 +8,31 @@ import { type ByteString, byteString } from '../base/bytes.ts';
 import type { RespValue } from '../resp/value.ts';
 import type { Collection } from '../rows/collection.ts';
 import { KIND_HASH } from '../rows/names.ts';
-import { type ExpireUnit, expireAtOf, integerOf, isWord, refuse } from './arguments.ts';
+import { type ExpireUnit, expireAtOf, expireTimeError, integerOf, isWord, refuse } from './arguments.ts';
 import { reading, writing } from './collections.ts';
 import type { Call, HandlerTable } from './command.ts';
 import { errorReply } from './replies.ts';
 
 const errorNoFields = errorReply('ERR Mandatory argument FIELDS is missing or not at the right position');
 const errorCount = errorReply('ERR Parameter `numFields` should be greater than 0');
+const errorCountAsked = errorReply('ERR Number of fields must be a positive integer');
 const errorOtherCount = errorReply('ERR The `numfields` parameter must match the number of arguments');
 const errorNegative = errorReply('ERR invalid expire time, must be >= 0');
+
+/** The latest time that Redis takes for a field, milliseconds since 1970: in the year 4199. */
+const expireAtMax = 2 ** 46 - 1;
 
 const noField = -2;
 const noExpiry = -1;
 
-/** `FIELDS numfields field …`, which begins at an argument and ends the command. */
-function fieldsOf(args: readonly Uint8Array[], at: number): ByteString[] {
+/**
+ * `FIELDS numfields field …`, which begins at an argument and ends the command.
+ * @param error for a number that is none, or too low: commands that set a time have other words for it
+ */
+function fieldsOf(args: readonly Uint8Array[], at: number, error = errorCountAsked): ByteString[] {
   if (args[at] === undefined || !isWord(args[at], 'FIELDS')) refuse(errorNoFields);
-  const count = args[at + 1] === undefined ? 0 : integerOf(args[at + 1]!, errorCount);
-  if (count <= 0) refuse(errorCount);
+  const count = args[at + 1] === undefined ? 0 : integerOf(args[at + 1]!, error);
+  if (count <= 0) refuse(error);
   const fields = args.slice(at + 2);
   if (count !== fields.length) refuse(errorOtherCount);
   return fields.map((field) => byteString(field));
@@ -44,8 +51,9 @@ function hexpire({ args, command, data }: Call, hash: Collection, unit: ExpireUn
   if (integerOf(args[2]!) < 0) refuse(errorNegative);
   const wall = data.wall();
   const at = expireAtOf(command.fullName, args[2]!, unit, wall);
+  if (at > expireAtMax) refuse(expireTimeError(command.fullName));
   const condition = ['NX', 'XX', 'GT', 'LT'].find((word) => isWord(args[3]!, word)) ?? '';
-  return fieldsOf(args, condition === '' ? 3 : 4).map((field) => {
+  return fieldsOf(args, condition === '' ? 3 : 4, errorCount).map((field) => {
     const current = hash.get(field);
     if (current === undefined) return noField;
     if (!isMet(condition, current.expireAt, at)) return 0;

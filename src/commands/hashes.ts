@@ -9,7 +9,8 @@ import { fitsInteger64, parseInteger64 } from '../resp/number.ts';
 import { MapReply, OK, PackedMapReply, type RespValue } from '../resp/value.ts';
 import type { Collection } from '../rows/collection.ts';
 import { KIND_HASH } from '../rows/names.ts';
-import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from './arguments.ts';
+import type { Values } from '../rows/values.ts';
+import { integerOf, refuse } from './arguments.ts';
 import {
   expectKind,
   expectWritable,
@@ -21,7 +22,7 @@ import {
 } from './collections.ts';
 import type { Call, HandlerTable } from './command.ts';
 import { addLongDoubles, formatLongDouble, LONG_DOUBLE_ZERO, parseLongDouble } from './long-double.ts';
-import { pickCounted, pickWithRepeats, randomOf } from './pick-random.ts';
+import { pairCountOf, pickCounted, pickWithRepeats, randomOf } from './pick-random.ts';
 import { errorReply } from './replies.ts';
 import { scanning } from './scan-collection.ts';
 
@@ -31,6 +32,11 @@ const errorFloat = errorReply('ERR value is not a valid float');
 const errorInfinite = errorReply('ERR value is NaN or Infinity');
 const errorOverflow = errorReply('ERR increment or decrement would overflow');
 const errorFloatOverflow = errorReply('ERR increment would produce NaN or Infinity');
+/** A field may be named again and again: without a limit the reply of a small hash could fill the memory. */
+const valuesBytesMax = 32 * 1024 * 1024;
+const errorTooMuch = errorReply(
+  `ERR the answer would be more than ${valuesBytesMax} bytes; ask for less at a time`,
+);
 
 function arityError(name: string): never {
   return refuse(errorReply(`ERR wrong number of arguments for '${name}' command`));
@@ -80,6 +86,18 @@ function hincrbyfloat({ args }: Call, hash: Collection): RespValue {
   return value;
 }
 
+function hmget({ args }: Call, hash: Values): RespValue {
+  let bytes = 0;
+  const values: (Uint8Array | null)[] = [];
+  for (let at = 2; at < args.length; at++) {
+    const value = hash.get(byteString(args[at]!))?.value ?? null;
+    bytes += value?.length ?? 0;
+    if (bytes > valuesBytesMax) return errorTooMuch;
+    values.push(value);
+  }
+  return values;
+}
+
 function pairsOf(hash: Collection, fields: readonly ByteString[]): [RespValue, RespValue][] {
   return fields.map((field) => [bytesOf(field), hash.get(field)!.value]);
 }
@@ -87,14 +105,13 @@ function pairsOf(hash: Collection, fields: readonly ByteString[]): [RespValue, R
 /** With `count` below 0 a field may come again. With values the pairs are flat in RESP2. */
 function hrandfield(call: Call, hash: Collection): RespValue {
   const { args, session } = call;
-  const count = args.length > 2 ? clampedIntegerOf(args[2]!) : undefined;
-  if (args.length > 4 || (args.length === 4 && !isWord(args[3]!, 'WITHVALUES'))) syntaxError();
+  const count = pairCountOf(args, 'WITHVALUES');
   expectKind(hash, KIND_HASH);
   if (count === undefined) {
     const [field] = pickWithRepeats(randomOf(call), hash, 1);
     return field === undefined ? null : bytesOf(field);
   }
-  const picked = pickCounted(randomOf(call), hash, count);
+  const picked = pickCounted(randomOf(call), hash, count, args.length === 4);
   if (args.length === 3) return picked.map(bytesOf);
   const pairs = pairsOf(hash, picked);
   return session.protocol === 3 ? pairs : pairs.flat();
@@ -113,9 +130,7 @@ export const HASHES_HANDLERS: HandlerTable = {
   hincrby: writingAny((call, hash) => hincrby(call, hash!)),
   hincrbyfloat: writingAny((call, hash) => hincrbyfloat(call, hash!)),
   hget: readingValues(KIND_HASH, (call, hash) => hash.get(call.text(2))?.value ?? null),
-  hmget: readingValues(KIND_HASH, ({ args }, hash) =>
-    args.slice(2).map((field) => hash.get(byteString(field))?.value ?? null),
-  ),
+  hmget: readingValues(KIND_HASH, hmget),
   hgetall: readingValues(KIND_HASH, (_, hash) => {
     const { inRow } = hash;
     return inRow === undefined ? new MapReply(hash.pairs()) : new PackedMapReply(inRow.row, inRow.places);

@@ -11,6 +11,7 @@ import { KIND_LIST } from '../rows/names.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
 import { expectKind, reading, readingAny, readingValues, writing, writingAny } from './collections.ts';
 import type { Call, Handler, HandlerTable } from './command.ts';
+import { signedCountOf } from './pick-random.ts';
 import { positionAtEnd, positionBetween, type Side } from './positions.ts';
 import { ERROR_NO_KEY, errorReply } from './replies.ts';
 
@@ -149,7 +150,7 @@ function lpos({ args }: Call, list: Collection): RespValue {
     const value = args[at + 1];
     if (value === undefined) syntaxError();
     if (isWord(args[at]!, 'RANK')) {
-      rank = clampedIntegerOf(value);
+      rank = signedCountOf(value);
       if (rank === 0) refuse(errorRank);
     } else if (isWord(args[at]!, 'COUNT')) count = naturalOf(value, errorCount);
     else if (isWord(args[at]!, 'MAXLEN')) lengthMax = naturalOf(value, errorLength);

@@ -6,7 +6,6 @@
 import { type ByteString, byteString, bytesOf } from '../base/bytes.ts';
 import { matchesAll, matchesGlob } from '../base/glob.ts';
 import { murmur3 } from '../base/murmur3.ts';
-import { parseSafeInteger } from '../resp/number.ts';
 import type { RespValue } from '../resp/value.ts';
 import type { Collection, NamedValue } from '../rows/collection.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
@@ -19,6 +18,12 @@ const errorCursor = errorReply('ERR invalid cursor');
 const countDefault = 10;
 /** What Redis would keep so is one page there, whatever the cursor. */
 const packed: ReadonlySet<string> = new Set(['listpack', 'intset']);
+
+/** Any unsigned number of 64 bits, and nothing for 0, as in Redis. One that was never given out here may lie behind the last page. */
+function cursorOf(bytes: Uint8Array): number {
+  const text = byteString(bytes);
+  return /^(\+?\d{1,20})?$/.test(text) && BigInt(text) < 2n ** 64n ? Number(text) : refuse(errorCursor);
+}
 
 /** What follows key and cursor: a pattern, a number, and a word of its own that a command may know. */
 function optionsOf(args: readonly Uint8Array[], word: string | undefined) {
@@ -53,8 +58,7 @@ export function scanning(kind: number, show: Show, word?: string): Handler {
 }
 
 function page({ args }: Call, collection: Collection, kind: number, show: Show, word?: string): RespValue {
-  const cursor = args[2]!.length === 0 ? 0 : parseSafeInteger(args[2]!);
-  if (cursor === undefined || cursor < 0) refuse(errorCursor);
+  const cursor = cursorOf(args[2]!);
   expectKind(collection, kind);
   // Nobody looks at the options then, as in Redis.
   if (collection.kind === 0) return [bytesOf('0'), []];

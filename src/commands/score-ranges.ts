@@ -27,12 +27,16 @@ export type Range = (set: Collection) => Stretch;
 
 export type RangeBy = 'rank' | 'score' | 'member';
 
+/** Redis is less strict with the end of a range than with a score: spaces may lead, and what no double holds is infinite or 0. */
+const looseDecimal = /^[ \t-\r]*[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i;
+
 /** An end of a range of scores: `1.5`, `(1.5`. `strtod` takes nothing for 0. */
 function scoreEnd(bytes: Uint8Array): { readonly score: number; readonly isOpen: boolean } {
   const text = byteString(bytes);
   const isOpen = text.startsWith('(');
   const digits = isOpen ? text.slice(1) : text;
-  return { isOpen, score: digits === '' ? 0 : (parseDouble(digits) ?? refuse(errorScore)) };
+  if (digits === '' || looseDecimal.test(digits)) return { isOpen, score: Number(digits) };
+  return { isOpen, score: parseDouble(digits) ?? refuse(errorScore) };
 }
 
 function scoreRange(low: Uint8Array, high: Uint8Array): Range {

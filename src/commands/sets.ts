@@ -10,7 +10,7 @@ import type { Values } from '../rows/values.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
 import { expectKind, reading, readingAny, readingValues, writing, writingAny } from './collections.ts';
 import type { Call, Handler, HandlerTable } from './command.ts';
-import { pickCounted, pickSome, pickWithRepeats, randomOf } from './pick-random.ts';
+import { pickCounted, pickSome, pickWithRepeats, randomOf, signedCountOf } from './pick-random.ts';
 import { errorReply } from './replies.ts';
 import { scanning } from './scan-collection.ts';
 
@@ -125,7 +125,7 @@ function spop(call: Call, set: Collection): RespValue {
 function srandmember(call: Call, set: Collection): RespValue {
   const { args } = call;
   if (args.length > 3) syntaxError();
-  const count = args.length === 3 ? clampedIntegerOf(args[2]!) : undefined;
+  const count = args.length === 3 ? signedCountOf(args[2]!) : undefined;
   expectKind(set, KIND_SET);
   if (count !== undefined) return pickCounted(randomOf(call), set, count).map(bytesOf);
   const [member] = pickWithRepeats(randomOf(call), set, 1);

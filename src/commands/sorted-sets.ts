@@ -12,7 +12,7 @@ import type { Values } from '../rows/values.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
 import { expectKind, readingAny, readingValues, writing, writingAny } from './collections.ts';
 import type { Call, Handler, HandlerTable } from './command.ts';
-import { pickCounted, pickWithRepeats, randomOf } from './pick-random.ts';
+import { pairCountOf, pickCounted, pickWithRepeats, randomOf } from './pick-random.ts';
 import { errorReply } from './replies.ts';
 import { scanning } from './scan-collection.ts';
 import { rankOf, type Scored, scoredBetween, scoreOf, setScore } from './score-order.ts';
@@ -235,15 +235,14 @@ const zmpop = writingAny(
 
 function zrandmember(call: Call, set: Collection): RespValue {
   const { args } = call;
-  const count = args.length > 2 ? clampedIntegerOf(args[2]!) : undefined;
-  if (args.length > 4 || (args.length === 4 && !isWord(args[3]!, 'WITHSCORES'))) syntaxError();
+  const count = pairCountOf(args, 'WITHSCORES');
   expectKind(set, KIND_SORTED_SET);
   const random = randomOf(call);
   if (count === undefined) {
     const [member] = pickWithRepeats(random, set, 1);
     return member === undefined ? null : bytesOf(member);
   }
-  const picked = pickCounted(random, set, count);
+  const picked = pickCounted(random, set, count, args.length === 4);
   const list = picked.map((member) => ({ member, score: scoreOf(set, member)! }));
   return replyOfScored(call, list, args.length === 4);
 }

@@ -70,6 +70,7 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of fields being requested',
     syntax: 'key field...',
     order: 'read',
+    differs: 'It answers at most 32 MiB.',
   },
   {
     name: 'hgetall',
@@ -84,6 +85,8 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the size of the hash',
     syntax: 'key',
     order: 'read',
+    differs:
+      'Fields are told in the order of their bytes, also of a small hash, which Redis tells in the order they were added.',
   },
   {
     name: 'hdel',
@@ -177,6 +180,7 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: 'key field increment:double',
     order: 'update',
+    differs: 'Hexadecimal (`0x10`) is refused.',
   },
   {
     name: 'hstrlen',
@@ -204,6 +208,8 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of fields returned',
     syntax: 'key [options=count [WITHVALUES]]',
     order: 'read',
+    differs:
+      'With a count below 0 it answers at most 1,048,576 fields, of 16 MiB together; more is `out of range`.',
   },
   {
     name: 'hscan',
@@ -232,6 +238,8 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of specified fields',
     syntax: 'key seconds [condition=NX|XX|GT|LT] (fields=FIELDS numfields:integer field...)',
     order: 'update',
+    differs:
+      'A field whose time has come is gone for `HLEN` and `HDEL` at once, and is no event (`hexpired`). A hash of more than 4 KiB whose last fields expire is empty, but `EXISTS`, `TYPE` and `SCAN` still show its key.',
   },
   {
     name: 'hpexpire',

@@ -115,6 +115,8 @@ export const SETS_COMMANDS: readonly CommandSpec[] = [
       'Without the count argument O(1), otherwise O(N) where N is the absolute value of the passed count.',
     syntax: 'key [count]',
     order: 'read',
+    differs:
+      'With a count below 0 it answers at most 1,048,576 members, of 16 MiB together; more is `out of range`.',
   },
   {
     name: 'smove',

@@ -20,6 +20,7 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'key [condition=NX|XX] [comparison=GT|LT] [change=CH] [increment=INCR] (score_member=score:double member)...',
     order: 'update',
+    differs: 'Scores are decimal, here and in all commands of sorted sets: hexadecimal (`0x10`) is refused.',
   },
   {
     name: 'zincrby',
@@ -338,6 +339,8 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of elements returned',
     syntax: 'key [options=count [WITHSCORES]]',
     order: 'read',
+    differs:
+      'With a count below 0 it answers at most 1,048,576 members, of 16 MiB together; more is `out of range`.',
   },
   {
     name: 'zunion',
