@@ -29,7 +29,7 @@ import { COMMANDS } from '../src/commands/table.ts';
 import type { UserBook } from '../src/commands/user-book.ts';
 import { WaitingClients } from '../src/commands/waiting.ts';
 import type { NodeApi, RequestOptions } from '../src/node/api/api.ts';
-import { ErrorReply, NULL_ARRAY, type RespValue } from '../src/resp/value.ts';
+import { ErrorReply, NULL_ARRAY, PackedMapReply, type RespValue } from '../src/resp/value.ts';
 import { type Done, errorOf } from './local-call.ts';
 
 const table = new CommandTable(COMMANDS, HANDLERS, new Map());
@@ -143,6 +143,7 @@ export class LocalCommands {
     const finish = (call: Call, reply: RespValue | undefined): void => {
       call.replied = true;
       if (reply instanceof ErrorReply) done(refusalOf(reply, outcome), null);
+      else if (reply instanceof PackedMapReply) done(undefined, reply.unpacked());
       else done(undefined, reply === undefined || reply === NULL_ARRAY ? null : reply);
     };
     const runner: CallRunner = {

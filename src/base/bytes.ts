@@ -157,6 +157,8 @@ export function writeF64(bytes: Uint8Array, offset: number, value: number): void
 export class ByteWriter {
   bytes: Uint8Array;
   length = 0;
+  /** Its memory does not grow for more than this: what is written then throws `WriterFull`. */
+  bytesMax: number = Number.POSITIVE_INFINITY;
 
   /** @param slab where its first memory comes from */
   constructor(capacity = 1024, slab?: Slab) {
@@ -167,6 +169,7 @@ export class ByteWriter {
   reserve(count: number): void {
     const needed = this.length + count;
     if (needed <= this.bytes.length) return;
+    if (needed > this.bytesMax) throw new WriterFull();
     const larger = new Uint8Array(Math.max(needed, this.bytes.length * 2));
     larger.set(this.bytes.subarray(0, this.length));
     this.bytes = larger;
@@ -258,6 +261,9 @@ export class ByteWriter {
     return taken;
   }
 }
+
+/** See `ByteWriter.bytesMax`. */
+export class WriterFull extends Error {}
 
 const briefSlab = new Slab();
 

@@ -262,7 +262,7 @@ export function changeIn<V>(
     while (orderAt(written[next], sibling) < 0) left.push(written[next++]!);
     left.push(sibling);
   }
-  left.push(...written.slice(next));
+  while (next < written.length) left.push(written[next++]!);
   const isReplaced =
     register?.value !== undefined &&
     seen.register !== undefined &&

@@ -174,10 +174,12 @@ function bitop(call: Call): void {
       return;
     }
     const values = rows.map((row) => (row === undefined ? noBytes : rowValue(row)));
-    const value = new Uint8Array(Math.max(...values.map(({ length }) => length)));
-    for (let at = 0; at < value.length; at++) {
-      const bytes = values.map((one) => one[at] ?? 0);
-      value[at] = operator === undefined ? ~bytes[0]! : bytes.reduce(operator);
+    const value = new Uint8Array(values.reduce((most, { length }) => Math.max(most, length), 0));
+    value.set(operator === undefined ? values[0]!.map((byte) => ~byte) : values[0]!);
+    for (const other of values.slice(1)) {
+      // A shorter one counts as filled up with zeros, which only AND is changed by.
+      for (let at = 0; at < other.length; at++) value[at] = operator!(value[at]!, other[at]!);
+      if (name === 'AND') value.fill(0, other.length);
     }
     if (value.length === 0) {
       updateKey(call, keys[0]!, 'del', [], (error) => {

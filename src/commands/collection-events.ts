@@ -10,6 +10,9 @@ import type { Call } from './command.ts';
 const others: ReadonlyMap<string, string> = new Map([
   ['hmset', 'hset'],
   ['hsetnx', 'hset'],
+  ['hpexpire', 'hexpire'],
+  ['hexpireat', 'hexpire'],
+  ['hpexpireat', 'hexpire'],
   ['lpushx', 'lpush'],
   ['rpushx', 'rpush'],
   ['zincrby', 'zincr'],

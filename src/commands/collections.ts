@@ -24,6 +24,10 @@ const errorCrossSlot = errorReply(
   'CROSSSLOT the keys of this command must lie in one slot; nothing was done; give them a common {tag}, as in {user7}:cart and {user7}:total, or use a database other than 0',
 );
 
+/** The collections of a command are the arguments of a function, and those lie on the stack. */
+const keysMax = 20_000;
+const errorManyKeys = errorReply(`ERR a command on collections may name ${keysMax} keys; nothing was done`);
+
 /** Ends the command unless a key holds this kind of collection, or nothing. */
 export function expectKind({ kind }: Pick<Collection, 'kind'>, expected: number): void {
   if (kind !== 0 && kind !== expected) refuse(ERROR_WRONG_TYPE);
@@ -100,6 +104,7 @@ export function writingAny(run: CollectionRun): Handler {
       withCollections(call, false, (collections) => answer(call, collections, run));
       return;
     }
+    if (call.keys.length > keysMax) refuse(errorManyKeys);
     if (!areOfOneSlot(call.keys)) refuse(errorCrossSlot);
     performTogether([call]);
   };
@@ -131,6 +136,7 @@ function withCollections(
   then: (collections: readonly Collection[]) => void,
 ): void {
   const { data, requestOptions, keys } = call;
+  if (keys.length > keysMax) refuse(errorManyKeys);
   if (keys.length === 1) {
     const found: CollectionDone = (error, one) => {
       if (call.replied) return;

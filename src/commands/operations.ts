@@ -226,10 +226,7 @@ function transactionProgram(scripts: ScriptsContext, script: Program): Program {
         outbox.length = 0;
         const replies = steps.map(({ command, own, keys }) => perform(workplace, command, own, keys));
         if (outbox.length === 0 && areShort(replies)) return replies;
-        const reply = encodeReplies([...replies, ...outbox.map(valueOfPublished)]);
-        if (reply.length <= repliesBytesMax) return reply;
-        const message = `the answer would be ${reply.length} bytes and the limit is ${repliesBytesMax}; nothing was written; ask for less at a time`;
-        throw new CodedError('invalid', 'fail', message);
+        return encodeReplies([...replies, ...outbox.map(valueOfPublished)], repliesBytesMax);
       },
     };
   };
@@ -256,9 +253,6 @@ function programOf(prepare: (args: readonly Uint8Array[]) => PreparedProgram): P
   };
 }
 
-/** What a script answers travels in one frame. */
-const scriptReplyBytesMax = 16 * 1024 * 1024;
-
 /** The program that runs a script. */
 function scriptProgram(scripts: ScriptsContext): Program {
   return programOf((args) => {
@@ -270,10 +264,7 @@ function scriptProgram(scripts: ScriptsContext): Program {
         const events: Published[] = [];
         const data = new ViewData(view, UPDATES, ofCommands, run.eventClasses, events);
         const { reply: answer, published } = scripts.run(data, run);
-        const reply = encodeScriptResult({ reply: answer, published: [...events, ...published] });
-        if (reply.length <= scriptReplyBytesMax) return reply;
-        const message = `a script may answer ${scriptReplyBytesMax} bytes; nothing was written`;
-        throw new CodedError('invalid', 'fail', message);
+        return encodeScriptResult({ reply: answer, published: [...events, ...published] });
       },
     };
   });

@@ -89,8 +89,12 @@ export interface ScriptResult {
   readonly published: readonly Published[];
 }
 
+/** What a script answers travels in one frame. */
+const resultBytesMax = 16 * 1024 * 1024;
+
+/** @throws CodedError `invalid` for too much */
 export function encodeScriptResult({ reply, published }: ScriptResult): Uint8Array {
-  return encodeReplies([reply, ...published.map(valueOfPublished)]);
+  return encodeReplies([reply, ...published.map(valueOfPublished)], resultBytesMax);
 }
 
 export function decodeScriptResult(bytes: Uint8Array): ScriptResult {

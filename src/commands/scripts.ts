@@ -112,7 +112,7 @@ function answer(call: Call, { reply, published }: ScriptResult): void {
   const { outbox } = call.context;
   if (outbox === undefined) publishAll(call.node, published, () => call.reply(reply));
   else {
-    outbox.push(...published);
+    for (const one of published) outbox.push(one);
     call.reply(reply);
   }
 }

@@ -239,7 +239,7 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key seconds [condition=NX|XX|GT|LT] (fields=FIELDS numfields:integer field...)',
     order: 'update',
     differs:
-      'A field whose time has come is gone for `HLEN` and `HDEL` at once, and is no event (`hexpired`). A hash of more than 4 KiB whose last fields expire is empty, but `EXISTS`, `TYPE` and `SCAN` still show its key.',
+      'A field whose time has come is gone for `HLEN` and `HDEL` at once, and is no event (`hexpired`). A [large hash](design/collections.md#large-collections) whose last fields expire is empty, but `EXISTS`, `TYPE` and `SCAN` still show its key.',
   },
   {
     name: 'hpexpire',

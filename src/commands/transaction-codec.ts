@@ -6,7 +6,7 @@
  * array of the replies in RESP3, or null where something that was watched has changed. Short ones are answered as they are.
  */
 
-import { ByteReader, type ByteString, type ByteWriter, briefWriter } from '../base/bytes.ts';
+import { ByteReader, type ByteString, type ByteWriter, briefWriter, WriterFull } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { UpdateReply } from '../node/api/api.ts';
 import { encodeReply, writeArrayHeader } from '../resp/encoder.ts';
@@ -131,10 +131,19 @@ const replyLimits = {
   lineBytesMax: REPLY_LIMITS_DEFAULT.bulkBytesMax,
 };
 
-export function encodeReplies(replies: readonly RespValue[]): Uint8Array {
+/** @throws CodedError `invalid` for more than `bytesMax` */
+export function encodeReplies(replies: readonly RespValue[], bytesMax: number): Uint8Array {
   const writer = briefWriter(64);
-  writeList(writer, replies);
-  return writer.view();
+  // Room is made for the longest header there is.
+  writer.bytesMax = 2 * bytesMax;
+  try {
+    writeList(writer, replies);
+    if (writer.length <= bytesMax) return writer.view();
+  } catch (error) {
+    if (!(error instanceof WriterFull)) throw error;
+  }
+  const message = `the answer would be more than ${bytesMax} bytes; nothing was written; ask for less at a time`;
+  throw new CodedError('invalid', 'fail', message);
 }
 
 function writeList(writer: ByteWriter, replies: readonly RespValue[]): void {

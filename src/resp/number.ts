@@ -112,24 +112,38 @@ const floatCharsMax = 5 * 1024;
 
 /**
  * The double a client wrote, as Redis reads one (`strtod` over all of the bytes): decimal with an
- * optional fraction and exponent, or `inf`. `undefined` for anything else, for spaces and for NaN.
+ * optional fraction and exponent, or `inf`. `undefined` for anything else, for spaces, for NaN and for what is too large or too small.
  * Unlike `strtod` it takes no hexadecimal.
  */
 export function parseDouble(text: string): number | undefined {
   if (text.length > floatCharsMax) return undefined;
   if (decimal.test(text)) {
     const value = Number(text);
-    return Number.isFinite(value) ? value : undefined;
+    const isLost = value === 0 && /^[^eE]*[1-9]/.test(text);
+    return Number.isFinite(value) && !isLost ? value : undefined;
   }
   const match = infinite.exec(text);
   if (match === null) return undefined;
   return match[1] === '-' ? -Infinity : Infinity;
 }
 
-/** A double in the fewest digits that read back as the same double; `inf`, `-inf` and `nan` as RESP3 has them. */
+/**
+ * A double as Redis 7.2 writes it: a whole number up to 2^62 with all its digits, else the fewest that read back as the same double;
+ * `inf`, `-inf` and `nan` as RESP3 has them.
+ */
 export function formatDouble(value: number): string {
   if (Number.isNaN(value)) return 'nan';
   if (value === Infinity) return 'inf';
   if (value === -Infinity) return '-inf';
-  return Object.is(value, -0) ? '-0' : String(value);
+  if (Number.isSafeInteger(value)) return Object.is(value, -0) ? '-0' : String(value);
+  const size = Math.abs(value);
+  if (size >= 0.001 && size < 10_000) return String(value);
+  if (size >= 2 ** 53 && size <= 2 ** 62) return BigInt(value).toString();
+  // What is left has an exponent where it would take more than 7 zeros at its end, or 6 places.
+  const short = value.toExponential();
+  const [mantissa, exponent] = short.split('e') as [string, string];
+  const figures = mantissa.replace('.', '');
+  const zeros = Number(exponent) - figures.replace('-', '').length + 1;
+  if (zeros >= 0) return zeros <= 7 ? figures + '0'.repeat(zeros) : short;
+  return zeros >= -6 ? String(value) : short;
 }

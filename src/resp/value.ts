@@ -116,6 +116,15 @@ export class PackedMapReply {
     this.bytes = bytes;
     this.spans = spans;
   }
+
+  /** For who is given it without a connection between. */
+  unpacked(): MapReply {
+    const { bytes, spans } = this;
+    const bulkAt = (span: number): Uint8Array => bytes.subarray(spans[span], spans[span + 1]);
+    return new MapReply(
+      Array.from({ length: spans.length / 4 }, (_, at) => [bulkAt(4 * at), bulkAt(4 * at + 2)]),
+    );
+  }
 }
 
 /** Values without an order. That none is there twice is up to who makes it. */

@@ -14,7 +14,7 @@
  */
 
 import type { Socket } from 'node:net';
-import type { ByteWriter } from '../base/bytes.ts';
+import { type ByteWriter, WriterFull } from '../base/bytes.ts';
 import { Session, type SessionLink, type SessionOptions } from '../commands/session.ts';
 import type { Log, LogFields, LogLevel } from '../ports/log.ts';
 import { encodeReply, writeError } from '../resp/encoder.ts';
@@ -408,13 +408,28 @@ export class Connection implements SessionLink, ReplySink {
     const writer = this.#openWriter();
     const before = writer.length;
     if (value instanceof ErrorReply) writeError(writer, value);
-    else encodeReply(writer, value, protocol);
+    else if (!this.#encode(writer, value, protocol)) return;
     const length = writer.length - before;
     const surplus = this.#expectedBytes - length;
     // Learnt at once, forgotten by and by, and by replies only: of what is under way nothing is known yet.
     this.#expectedBytes = surplus > 0 ? this.#expectedBytes - surplus / 64 : length;
     if (!this.#parsing) this.#markDirty();
     if (writer.length > writeBytes || !this.#authenticated) this.#write();
+  }
+
+  /** A short command may ask for one large value many times. False: it is given up, well past the limit, and the connection is closed. */
+  #encode(writer: ByteWriter, value: RespValue, protocol: Protocol): boolean {
+    writer.bytesMax = 2 * (this.#host.limits.outputBytesHard + writeBytes);
+    try {
+      encodeReply(writer, value, protocol);
+      return true;
+    } catch (error) {
+      if (!(error instanceof WriterFull)) throw error;
+      this.cutForOutput('client-output-over-hard-limit');
+      return false;
+    } finally {
+      writer.bytesMax = Number.POSITIVE_INFINITY;
+    }
   }
 
   push(message: Uint8Array): void {

@@ -217,8 +217,9 @@ export class QuorumPath implements RoundPath {
       base: stamp,
       row: made?.[at]?.row,
     }));
+    const named = states.length > 1 ? new Set(states) : undefined;
     for (const state of this.#unchecked) {
-      if (states.includes(state)) continue;
+      if (named?.has(state) ?? state === states[0]) continue;
       keys.push({ rowKey: state.rowKey, base: state.stamp ?? STAMP_NONE, row: undefined });
     }
     const plan = this.#plan;

@@ -54,18 +54,21 @@ export function openParts(
   context.collections.open(state, state.pending, reader, done);
 }
 
-/** What became of a write of several rows. */
-export function outcomeOfAll(ended: readonly Outcome[]): Outcome {
+/**
+ * What became of a write of several rows: it has come as far as the last of them.
+ * @param isOwn else they were only looked at, and others wrote them
+ */
+export function outcomeOfAll(ended: readonly Outcome[], isOwn = true): Outcome {
   if (ended.length === 1) return ended[0]!;
   const failures = ended.flatMap(({ error }) => error ?? []);
   const error = failures.find(({ outcome }) => outcome === 'unknown') ?? failures[0];
-  const isPartial = error !== undefined && failures.length < ended.length;
+  const isPartial = isOwn && error !== undefined && failures.length < ended.length;
   if (isPartial) return { error: new CodedError(error.code, 'unknown', error.message), progress: undefined };
   const all = ended.flatMap(({ progress }) => progress ?? []);
   if (error !== undefined || all.length < 2) return { error, progress: all[0] };
   const progress: WriteProgress = {
     get acknowledgements() {
-      return Math.min(...all.map(({ acknowledgements }) => acknowledgements));
+      return all.reduce((least, { acknowledgements }) => Math.min(least, acknowledgements), Infinity);
     },
     get settled() {
       return all.every(({ settled }) => settled);

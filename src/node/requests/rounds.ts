@@ -25,7 +25,7 @@ import { ServedByOther } from '../shared/served-by-other.ts';
 import type { StrictSlots } from '../strict/strict-slots.ts';
 import { LedPath } from './led-path.ts';
 import { QuorumPath } from './quorum-path.ts';
-import { openParts, type RoundPath } from './round-path.ts';
+import { openParts, outcomeOfAll, type RoundPath } from './round-path.ts';
 import { KeyState, type Outcome, ProgramView } from './view.ts';
 
 /** A program that waits for its round. */
@@ -433,10 +433,10 @@ class Round {
       const { touched, hasWritten } = view;
       const own: Outcome[] = [];
       for (const { outcome } of touched) if (outcome !== undefined) own.push(outcome);
-      const error = errorOf(own, hasWritten);
+      const { error, progress } = outcomeOfAll(own, hasWritten);
       // A reply that saw an earlier write of this round stands or falls with it.
       if (error !== undefined) this.#answerOne(program, error, null);
-      else this.#answerOne(program, undefined, reply, hasWritten ? progressOf(own) : undefined);
+      else this.#answerOne(program, undefined, reply, hasWritten ? progress : undefined);
     }
     this.#ended(this.#left(this.#unserved));
   }
@@ -446,28 +446,4 @@ class Round {
 interface Failed {
   readonly program: QueuedProgram;
   readonly error: CodedError;
-}
-
-/** The error for a program of whose keys some were not written. */
-function errorOf(outcomes: readonly Outcome[], hasWritten: boolean): CodedError | undefined {
-  if (outcomes.length === 1) return outcomes[0]!.error;
-  const errors = outcomes.flatMap(({ error }) => (error === undefined ? [] : [error]));
-  const error = errors.find(({ outcome }) => outcome === 'unknown') ?? errors[0];
-  if (error === undefined || errors.length === outcomes.length || !hasWritten) return error;
-  return new CodedError(error.code, 'unknown', error.message);
-}
-
-/** How far the write of several keys has come: as far as the last of them. */
-function progressOf(outcomes: readonly Outcome[]): WriteProgress | undefined {
-  if (outcomes.length === 1) return outcomes[0]!.progress;
-  const all = outcomes.flatMap(({ progress }) => (progress === undefined ? [] : [progress]));
-  if (all.length < 2) return all[0];
-  return {
-    get acknowledgements(): number {
-      return Math.min(...all.map(({ acknowledgements }) => acknowledgements));
-    },
-    get settled(): boolean {
-      return all.every(({ settled }) => settled);
-    },
-  };
 }

@@ -103,9 +103,11 @@ export class TrackedKeys {
     if (end <= begin || this.#expiring.size === 0) return [];
     const keys: ByteString[] = [];
     if (end - begin <= this.#expiring.size) {
-      for (let span = begin; span < end; span++) keys.push(...(this.#expiring.get(span) ?? []));
+      for (let span = begin; span < end; span++)
+        for (const key of this.#expiring.get(span) ?? []) keys.push(key);
     } else {
-      for (const [span, expiring] of this.#expiring) if (span < end) keys.push(...expiring);
+      for (const [span, expiring] of this.#expiring)
+        if (span < end) for (const key of expiring) keys.push(key);
     }
     return keys;
   }

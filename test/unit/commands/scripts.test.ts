@@ -156,7 +156,7 @@ describe('a script', () => {
     );
     assert.match(
       evaluate(client, 'local s = ("x"):rep(6e6) return {s, s, s}', '1', 'a'),
-      /^-ERR a script may answer 16777216 bytes/,
+      /^-ERR the answer would be more than 16777216 bytes/,
     );
     assert.equal(evaluate(client, 'return {ok = ("x"):rep(1e5)}', '1', 'a').length, 1e5 + 2);
   });

@@ -76,7 +76,21 @@ test('doubles: read', () => {
     ['-Infinity', -Infinity],
   ];
   for (const [text, value] of taken) assert.equal(parseDouble(text), value, text);
-  for (const text of ['', '.', 'e3', '1e', ' 1', '1 ', '1_0', 'nan', '1.5abc', '1e999', '0x1', '1,5']) {
+  for (const text of [
+    '',
+    '.',
+    'e3',
+    '1e',
+    ' 1',
+    '1 ',
+    '1_0',
+    'nan',
+    '1.5abc',
+    '1e999',
+    '1e-400',
+    '0x1',
+    '1,5',
+  ]) {
     assert.equal(parseDouble(text), undefined, text);
   }
 });
@@ -86,6 +100,11 @@ test('doubles: written', () => {
     [1.5, '1.5'],
     [-0, '-0'],
     [1e21, '1e+21'],
+    [2 ** 62, '4611686018427387904'],
+    [1700000000123.5, '1700000000123.5'],
+    [42974.8395594, '4.29748395594e+4'],
+    [0.000001, '0.000001'],
+    [1e-7, '1e-7'],
     [Infinity, 'inf'],
     [-Infinity, '-inf'],
     [Number.NaN, 'nan'],

@@ -182,6 +182,18 @@ test('output over the hard limit closes at once', () =>
     await until(() => fixture.server.bufferedBytes === 0, 'its buffers are gone');
   }));
 
+test('a reply of many gigabytes is not made: the connection is closed', () =>
+  withServer({ limits: { outputBytesHard: MiB } }, async (fixture) => {
+    const client = await fixture.connect();
+    client.send(command('HOLD', 'a'));
+    await until(() => fixture.executor.held.length === 1, 'the command arrived');
+    fixture.executor.held[0]!.complete(new Array(1_000_000).fill(new Uint8Array(MiB)));
+    await client.expectClosed();
+    const cut = fixture.log.find(({ event }) => event === 'client-output-over-hard-limit');
+    assert.ok(Number(cut?.fields.outputBytes) < 8 * MiB);
+    await checkAlive(fixture);
+  }));
+
 test('output over the soft limit closes when none of it is taken', () =>
   withServer(
     { limits: { outputBytesSoft: 4 * MiB, outputSoftMs: 1500 }, sweepIntervalMs: 10 },

@@ -1,0 +1,68 @@
+/** Commands with more arguments than fit on the stack, or that ask for one large value again and again, are answered or refused. */
+
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { byteString } from '../../../src/base/bytes.ts';
+import { changeIn, emptySet } from '../../../src/causality/version-set.ts';
+import { encodeReplies } from '../../../src/commands/transaction-codec.ts';
+import { outcomeOfAll } from '../../../src/node/requests/round-path.ts';
+import { TrackedKeys } from '../../../src/node/tracking/tracked-keys.ts';
+import { fakeServer, showReply } from '../../support/fake-facts.ts';
+import { FakeNode } from '../../support/fake-node.ts';
+
+const many = Array.from({ length: 200_000 }, (_, at) => `{k}${at}`);
+
+function asker() {
+  const { client } = fakeServer(new FakeNode());
+  return (words: readonly string[]): string => showReply(client.send(words).reply);
+}
+
+it('a command on collections names 20,000 keys at most', () => {
+  const ask = asker();
+  ask(['SADD', '{k}7', 'a']);
+  assert.equal(ask(['SUNION', ...many.slice(0, 20_000)]), '*1|$1|a|');
+  for (const start of [['SUNION'], ['SINTERSTORE', '{k}all'], ['ZUNION', String(many.length)]])
+    assert.match(ask([...start, ...many]), /^-ERR a command on collections may name 20000 keys/);
+});
+
+it('BITOP takes 200,000 keys', () => {
+  const ask = asker();
+  ask(['SET', '{k}7', 'abc']);
+  assert.equal(ask(['BITOP', 'OR', 'all', ...many]), ':3|');
+});
+
+it('MGET of more than fits in memory is refused', () => {
+  const ask = asker();
+  ask(['SET', 'large', 'x'.repeat(1_000_000)]);
+  assert.match(ask(['MGET', ...many.map(() => 'large')]), /^-ERR the values are more than 536870912 bytes/);
+});
+
+it('replies that are too long for a frame are not made', () => {
+  const replies = new Array(1_000_000).fill(new Uint8Array(1_000_000));
+  assert.throws(() => encodeReplies(replies, 4_000_000), /would be more than 4000000 bytes/);
+  assert.throws(() => encodeReplies(replies.slice(0, 4), 4_000_000), /would be more than 4000000 bytes/);
+  assert.equal(byteString(encodeReplies([1, 2], 12)), '*2\r\n:1\r\n:2\r\n');
+});
+
+it('one write has 200,000 values in a row, and as many rows', () => {
+  const event = { time: 1, logical: 0, actor: 1, counter: 1 };
+  const none = emptySet<number>();
+  const written = many.map((name) => ({ event, name, value: 1 }));
+  assert.equal(changeIn(none, none, event, () => true, written).siblings.length, many.length);
+  const ended = many.map((_, at) => ({
+    error: undefined,
+    progress: { acknowledgements: at === 7 ? 2 : 3, settled: true },
+  }));
+  assert.equal(outcomeOfAll(ended).progress?.acknowledgements, 2);
+});
+
+it('200,000 keys that clients keep expire at once', () => {
+  const tracked = new TrackedKeys();
+  const holder = { client: undefined };
+  tracked.expired(1000);
+  for (const key of many) {
+    tracked.add(key, holder);
+    tracked.expires(key, 2000);
+  }
+  assert.equal(tracked.expired(3000).length, many.length);
+});
