@@ -32,20 +32,34 @@ function fitted(value: bigint, type: string, way: string): bigint | undefined {
   return isSigned ? BigInt.asIntN(bits, value) : BigInt.asUintN(bits, value);
 }
 
+/** The bytes that a string needs for all that steps write; 0 if they only read. */
+function lengthNeeded(steps: readonly string[]): number {
+  let length = 0;
+  for (const step of steps) {
+    const [, size, at] = /^[SI] [iu](\d+) (\d+) /.exec(step) ?? [];
+    if (at !== undefined) length = Math.max(length, Math.ceil((Number(at) + Number(size)) / 8));
+  }
+  return length;
+}
+
 /** `bits step …`: reads and writes fields, and replies what each step gave. */
 export const bits: UpdateFunction = (current, args) => {
   if (current !== undefined && current.kind !== KIND_STRING) return { reply: new UpdateError(wrongType) };
-  let value = current?.value ?? noBytes;
-  let isWritten = false;
+  const steps = args.map((arg) => byteString(arg));
+  const length = lengthNeeded(steps);
+  const old = current?.value ?? noBytes;
+  // Once for all steps: it may be 512 MiB that the limit of a pair then refuses, and these cost nothing until they are copied.
+  const value = length === 0 ? old : new Uint8Array(Math.max(old.length, length));
+  if (length > 0) value.set(old);
   let way = 'WRAP';
   const replies: UpdateReply[] = [];
-  for (const arg of args) {
-    const [word, type, offset, number] = byteString(arg).split(' ') as [string, string, string, string];
+  for (const step of steps) {
+    const [word, type, offset, number] = step.split(' ') as [string, string, string, string];
     if (word === 'O') {
       way = type;
       continue;
     }
-    if (!/^[GSI] [iu]\d+ \d+ -?\d+$/.test(byteString(arg)))
+    if (!/^[GSI] [iu]\d+ \d+ -?\d+$/.test(step))
       return { reply: new UpdateError('ERR this node does not know what is to be done with the bits') };
     const at = Number(offset);
     const before = fieldAt(value, type, at);
@@ -56,13 +70,6 @@ export const bits: UpdateFunction = (current, args) => {
     const size = Number(type.slice(1));
     const next = fitted(word === 'I' ? before + BigInt(number) : BigInt(number), type, way);
     replies.push(next === undefined ? null : word === 'I' ? next : before);
-    const length = Math.ceil((at + size) / 8);
-    if (!isWritten || length > value.length) {
-      const larger = new Uint8Array(Math.max(value.length, length));
-      larger.set(value);
-      value = larger;
-    }
-    isWritten = true;
     for (let i = 0; next !== undefined && i < size; i++) {
       const mask = 0x80 >> ((at + i) % 8);
       const byte = Math.floor((at + i) / 8);
@@ -70,6 +77,6 @@ export const bits: UpdateFunction = (current, args) => {
       value[byte] = isSet ? value[byte]! | mask : value[byte]! & ~mask;
     }
   }
-  if (!isWritten) return { reply: replies };
+  if (length === 0) return { reply: replies };
   return { reply: replies, body: { kind: KIND_STRING, value, expireAt: current?.expireAt ?? 0 } };
 };

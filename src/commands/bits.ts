@@ -5,10 +5,10 @@
 import { byteString, bytesOf } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
 import type { UpdateReply } from '../node/api/api.ts';
-import { parseInteger64, parseSafeInteger } from '../resp/number.ts';
+import { parseSafeInteger } from '../resp/number.ts';
 import type { RespValue } from '../resp/value.ts';
 import { KIND_STRING, type Row, rowKind, rowValue } from '../rows/row.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
+import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from './arguments.ts';
 import { bitAt, fieldAt } from './bit-updates.ts';
 import type { Call, HandlerTable } from './command.ts';
 import { CommandError, errorReply } from './replies.ts';
@@ -197,6 +197,10 @@ function bitop(call: Call): void {
   });
 }
 
+function isWrite(step: string): boolean {
+  return /^[SI]/.test(step);
+}
+
 /** Steps of BITFIELD as one text: `G u8 0`, `S i4 7 -3`, `I u2 100 1`, and `O` with what happens at an overflow. */
 function stepsOf(args: readonly Uint8Array[], isReadOnly: boolean): readonly string[] {
   const steps: string[] = [];
@@ -215,13 +219,13 @@ function stepsOf(args: readonly Uint8Array[], isReadOnly: boolean): readonly str
     const bits = /^[iu][1-9]\d?$/.test(type) ? Number(type.slice(1)) : 0;
     if (bits === 0 || bits > (type.startsWith('i') ? 64 : 63)) refuse(errorType);
     const offset = offsetOf(args[at + 2]!, bits);
-    if (offset + bits > bitsMax) refuse(errorOffset);
-    const value = count === 4 ? parseInteger64(args[at + 3]!) : 0n;
-    if (value === undefined) clampedIntegerOf(args[at + 3]!);
+    const given = count === 4 ? BigInt(integerOf(args[at + 3]!)) : 0n;
+    // For a field without a sign Redis reads a negative number as one that is too great.
+    const value = word === 'SET' && type.startsWith('u') ? BigInt.asUintN(64, given) : given;
     steps.push(`${word[0]} ${type} ${offset} ${value}`);
     at += count;
   }
-  if (isReadOnly && steps.some((step) => !step.startsWith('G'))) refuse(errorReadOnly);
+  if (isReadOnly && steps.some(isWrite)) refuse(errorReadOnly);
   return steps;
 }
 
@@ -237,7 +241,7 @@ function readFields(call: Call, steps: readonly string[]): void {
 
 function bitfield(call: Call): void {
   const steps = stepsOf(call.args, false);
-  if (steps.some((step) => /^[SI]/.test(step))) update(call, 'bits', steps.map(bytesOf));
+  if (steps.some(isWrite)) update(call, 'bits', steps.map(bytesOf));
   else readFields(call, steps);
 }
 

@@ -1,0 +1,28 @@
+/** Corners of BITFIELD. Random commands are compared with Redis in `test/integration/redis-differential.test.ts`. */
+
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { fakeServer } from '../../support/fake-facts.ts';
+import { FakeNode } from '../../support/fake-node.ts';
+
+it('a negative number that is set is too great for a field without a sign, one that is added too small', () => {
+  const { client } = fakeServer(new FakeNode());
+  assert.equal(client.ask('bitfield b overflow sat set u5 2 -3 get u5 2'), '*2|:0|:31|');
+  assert.equal(client.ask('bitfield b overflow sat incrby u5 2 -40'), '*1|:0|');
+  assert.equal(client.ask('bitfield b set u5 2 -3 get u5 2'), '*2|:0|:29|');
+});
+
+it('BITFIELD_RO takes OVERFLOW, and a field that begins at the last bit there can be', () => {
+  const { client } = fakeServer(new FakeNode());
+  client.ask('set b A');
+  assert.equal(client.ask('bitfield_ro b overflow fail get u8 0 get i9 4294967295'), '*2|:65|:0|');
+});
+
+it('fields far beyond the limit of a pair are refused without filling memory', () => {
+  const { client } = fakeServer(new FakeNode());
+  const steps = [400, 300, 200, 100].map((before) => `set u8 ${2 ** 32 - before} 1`);
+  const before = process.memoryUsage.rss();
+  assert.match(client.ask(`bitfield b ${steps.join(' ')}`), /^-ERR .*limit/);
+  assert.ok(process.memoryUsage.rss() - before < 256 * 1024 ** 2);
+  assert.equal(client.ask('exists b'), ':0|');
+});
