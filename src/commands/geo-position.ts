@@ -13,16 +13,18 @@ export const LONGITUDE_MAX = 180;
 export const LATITUDE_MAX = 85.05112878;
 
 const steps = 2 ** 26;
+/** The greatest that a number can be with 27 bits of each. */
+const scoreMax = 2 ** 54 - 2;
 /** Metres. */
 const earthRadius = 6372797.560856;
 const alphabet = '0123456789bcdefghjkmnpqrstuvwxyz';
 
-/** The latitude lies in the even bits. */
+/** The latitude lies in the even bits. The eastern and the northern edge are one step further than 26 bits reach, as in Redis. */
 function hashOf({ longitude, latitude }: Position, latitudeMax: number): number {
   const across = Math.floor(((longitude + LONGITUDE_MAX) / (2 * LONGITUDE_MAX)) * steps);
   const up = Math.floor(((latitude + latitudeMax) / (2 * latitudeMax)) * steps);
   let hash = 0;
-  for (let bit = 25; bit >= 0; bit--) hash = hash * 4 + ((across >> bit) & 1) * 2 + ((up >> bit) & 1);
+  for (let bit = 26; bit >= 0; bit--) hash = hash * 4 + ((across >> bit) & 1) * 2 + ((up >> bit) & 1);
   return hash;
 }
 
@@ -38,10 +40,10 @@ function middle(step: number, max: number): number {
 
 /** Any score is a place: one that is none lies at the edge. */
 export function positionOfScore(score: number): Position {
-  let left = Math.min(Math.max(Math.trunc(score), 0), steps * steps - 1);
+  let left = Math.min(Math.max(Math.trunc(score), 0), scoreMax);
   let across = 0;
   let up = 0;
-  for (let bit = 1; bit < steps; bit *= 2) {
+  for (let bit = 1; bit <= steps; bit *= 2) {
     const pair = left % 4;
     if (pair >= 2) across += bit;
     if (pair % 2 === 1) up += bit;

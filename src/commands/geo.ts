@@ -60,11 +60,16 @@ function geodist({ args }: Call, set: Collection): RespValue {
   return distanceReply(distanceBetween(positionOfScore(a), positionOfScore(b)) / unit);
 }
 
+/** ZADD may have given any score, and an integer of a reply has 64 bits. */
+function hashReply(score: number): RespValue {
+  return Math.abs(score) < 2 ** 63 ? BigInt(Math.trunc(score)) : -(2n ** 63n);
+}
+
 function foundReply(call: Call, search: Search, found: Found): RespValue {
   const { member, score, distance, position } = found;
   const parts: RespValue[] = [bytesOf(member)];
   if (search.withDistance) parts.push(distanceReply(distance));
-  if (search.withHash) parts.push(Math.trunc(score));
+  if (search.withHash) parts.push(hashReply(score));
   if (search.withPosition) parts.push(positionReply(call, position));
   return parts.length === 1 ? parts[0]! : parts;
 }

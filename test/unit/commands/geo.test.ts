@@ -37,3 +37,24 @@ it('a refused place says which', () => {
   assert.equal(client.ask('geoadd s inf 1 a'), '-ERR invalid longitude,latitude pair inf,1.000000|');
   assert.equal(client.ask('exists s'), ':0|');
 });
+
+it('a place on the eastern or northern edge stays there, with the score that Redis gives it', () => {
+  const { client } = fakeServer(new FakeNode());
+  client.ask('geoadd s 0 85.05112878 north 180 85.05112878 corner 180 -20 east');
+  assert.equal(client.ask('zscore s north'), '$16|6755399441055744|');
+  assert.match(client.ask('geopos s north'), /\|85\.0511287\d+\|$/);
+  assert.match(client.ask('geopos s east'), /\|180\|\$\d+\|-(20\.0000|19\.9999)/);
+  assert.equal(
+    client.ask('geosearch s fromlonlat 179.9 85 byradius 20 km withhash'),
+    '*1|*2|$6|corner|:13510798882111488|',
+  );
+});
+
+it('the hash of a member is an integer, whatever its score', () => {
+  const { client } = fakeServer(new FakeNode());
+  client.ask('zadd s inf odd');
+  assert.equal(
+    client.ask('geosearch s frommember odd byradius 1 m withhash'),
+    '*1|*2|$3|odd|:-9223372036854775808|',
+  );
+});
