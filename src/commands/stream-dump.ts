@@ -15,6 +15,7 @@ import { EXPIRE_AT_MAX } from './arguments.ts';
 import { ListpackWriter, listpackValues } from './packed-lists.ts';
 import { RdbError, type RdbReader, type RdbWriter } from './rdb.ts';
 import { type Entry, ID_MAX, ID_MIN, idOf, idParts, READ_UNKNOWN, Stream, type StreamId } from './stream.ts';
+import { entriesUpTo } from './stream-lag.ts';
 
 /** Forms of streams: of Redis 7.0, 7.2, 8.6 and 8.8. That of Redis 5 is 15. */
 const [form70, form72, form86, form88] = [19, 21, 26, 27] as const;
@@ -181,8 +182,10 @@ function readGroup(stream: Stream, reader: RdbReader, form: number): void {
   const name = byteString(reader.string());
   if (stream.group(name) !== undefined) throw new RdbError('twice the same group');
   const lastId = readId(reader);
-  const read = form >= form70 ? reader.u64() : u64Max;
-  stream.setGroup(name, { lastId, entriesRead: read === u64Max ? READ_UNKNOWN : number48(read) });
+  const counted = (read: bigint): number => (read === u64Max ? READ_UNKNOWN : number48(read));
+  // Redis did not count before 7.0.
+  const entriesRead = form >= form70 ? counted(reader.u64()) : entriesUpTo(stream, lastId);
+  stream.setGroup(name, { lastId, entriesRead });
   const pending: Map<StreamId, { readonly deliveredAt: number; readonly deliveries: number }> = new Map();
   for (let left = reader.count(); left > 0; left--) {
     const id = byteString(reader.raw(idBytes));

@@ -8,22 +8,23 @@ import { type ByteString, byteString, bytesOf } from '../base/bytes.ts';
 import { MapReply, NULL_ARRAY, OK, type RespValue } from '../resp/value.ts';
 import type { Collection } from '../rows/collection.ts';
 import { KIND_STREAM } from '../rows/names.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
+import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from './arguments.ts';
 import { reading, readingAny, writing, writingAny } from './collections.ts';
 import type { Call, Handler, HandlerTable } from './command.ts';
 import { ERROR_NO_KEY, errorReply } from './replies.ts';
 import {
-  type Group,
   ID_MAX,
   ID_MIN,
   idReply,
   type Pending,
+  parseId,
   READ_UNKNOWN,
   rangeIdOf,
   Stream,
   type StreamId,
   strictIdOf,
 } from './stream.ts';
+import { entriesUpTo, hasGaps, lagOf } from './stream-lag.ts';
 import { boundOf, entryReply, readOptionsOf, streamsReply, streamToRead, streamToWrite } from './streams.ts';
 
 const errorNoStream = errorReply(
@@ -38,6 +39,8 @@ const errorIdle = errorReply('ERR Invalid min-idle-time argument for XCLAIM');
 const errorAutoIdle = errorReply('ERR Invalid min-idle-time argument for XAUTOCLAIM');
 const errorCount = errorReply('ERR COUNT must be > 0');
 const claimedDefault = 100;
+/** The greatest COUNT that Redis takes. */
+const claimedMax = 2n ** 59n - 1n;
 /** XAUTOCLAIM looks at so many for each that it may claim. */
 const attemptsPerClaim = 10;
 const fullDefault = 10;
@@ -49,57 +52,42 @@ function noGroup(group: Uint8Array, key: Uint8Array, where = ''): never {
   return refuse(errorReply(`NOGROUP No such key '${keyText}' or consumer group '${groupText}'${where}`));
 }
 
-/** Whether entries after an id may have been deleted, so that they cannot be counted. */
-function hasGaps(stream: Stream, from: StreamId): boolean {
-  const { maxDeletedId } = stream.facts;
-  return (
-    from <= maxDeletedId && maxDeletedId !== ID_MIN && stream.length > 0 && stream.firstId <= maxDeletedId
+function subcommandError(call: Call): never {
+  const [name, word] = [call.text(0).toUpperCase(), call.text(1)];
+  return refuse(
+    errorReply(`ERR unknown subcommand or wrong number of arguments for '${word}'. Try ${name} HELP.`),
   );
-}
-
-/** How many entries there ever were up to an id; `READ_UNKNOWN` where deleted ones stand between. */
-function entriesUpTo(stream: Stream, id: StreamId): number {
-  const { entriesAdded, lastId, maxDeletedId } = stream.facts;
-  const { length, firstId } = stream;
-  if (entriesAdded === 0) return 0;
-  if (id === lastId || (length === 0 && id < lastId)) return entriesAdded;
-  if (id > lastId || (maxDeletedId !== ID_MIN && maxDeletedId >= firstId)) return READ_UNKNOWN;
-  if (id < firstId) return entriesAdded - length;
-  return id === firstId ? entriesAdded - length + 1 : READ_UNKNOWN;
-}
-
-/** How many entries a group has not read yet; null where that is not known. */
-function lagOf(stream: Stream, { lastId, entriesRead }: Group): number | null {
-  const { entriesAdded } = stream.facts;
-  if (entriesAdded === 0) return 0;
-  const isCounted = entriesRead !== READ_UNKNOWN && !hasGaps(stream, lastId);
-  const read = isCounted ? entriesRead : entriesUpTo(stream, lastId);
-  return read === READ_UNKNOWN ? null : entriesAdded - read;
 }
 
 // XGROUP.
 
-function entriesReadOf(args: readonly Uint8Array[], at: number): number {
-  const value = args[at + 1] === undefined ? syntaxError() : clampedIntegerOf(args[at + 1]!);
-  return value < READ_UNKNOWN ? refuse(errorRead) : value;
-}
-
-function positionOf(stream: Stream, bytes: Uint8Array): StreamId {
-  return byteString(bytes) === '$' ? stream.facts.lastId : rangeIdOf(bytes);
-}
-
-function create({ args }: Call, values: Collection): RespValue {
+/** What CREATE and SETID have behind the id. */
+function groupOptionsOf(call: Call, mayMake: boolean): { isMade: boolean; entriesRead: number } {
+  const { args } = call;
   let isMade = false;
   let entriesRead = READ_UNKNOWN;
   for (let at = 5; at < args.length; at++) {
-    if (isWord(args[at]!, 'MKSTREAM')) isMade = true;
-    else if (isWord(args[at]!, 'ENTRIESREAD')) entriesRead = entriesReadOf(args, at++);
-    else syntaxError();
+    if (mayMake && isWord(args[at]!, 'MKSTREAM')) isMade = true;
+    else if (isWord(args[at]!, 'ENTRIESREAD') && at + 1 < args.length) {
+      entriesRead = clampedIntegerOf(args[++at]!);
+      if (entriesRead < READ_UNKNOWN) refuse(errorRead);
+    } else subcommandError(call);
   }
+  return { isMade, entriesRead };
+}
+
+function positionOf(stream: Stream, bytes: Uint8Array, idOf: (bytes: Uint8Array) => StreamId): StreamId {
+  return byteString(bytes) === '$' ? stream.facts.lastId : idOf(bytes);
+}
+
+function create(call: Call, values: Collection): RespValue {
+  const { args } = call;
+  const { isMade, entriesRead } = groupOptionsOf(call, true);
   const stream = streamToWrite(values);
   if (!stream.exists && !isMade) refuse(errorNoStream);
+  if (args.length > 8) subcommandError(call);
   const group = byteString(args[3]!);
-  const lastId = positionOf(stream, args[4]!);
+  const lastId = positionOf(stream, args[4]!, strictIdOf);
   if (!stream.exists) stream.facts = { lastId: ID_MIN, maxDeletedId: ID_MIN, entriesAdded: 0 };
   if (stream.group(group) !== undefined) refuse(errorBusy);
   stream.setGroup(group, { lastId, entriesRead });
@@ -124,13 +112,11 @@ function ofGroup(run: (call: Call, stream: Stream, group: ByteString) => RespVal
 
 function setid(call: Call, values: Collection): RespValue {
   const { args } = call;
-  let entriesRead = READ_UNKNOWN;
-  for (let at = 5; at < args.length; at++) {
-    if (isWord(args[at]!, 'ENTRIESREAD')) entriesRead = entriesReadOf(args, at++);
-    else syntaxError();
-  }
+  const { entriesRead } = groupOptionsOf(call, false);
   const stream = streamToWrite(values);
-  stream.setGroup(groupOf(call, stream), { lastId: positionOf(stream, args[4]!), entriesRead });
+  const group = groupOf(call, stream);
+  if (args.length > 7) subcommandError(call);
+  stream.setGroup(group, { lastId: positionOf(stream, args[4]!, rangeIdOf), entriesRead });
   return OK;
 }
 
@@ -197,14 +183,13 @@ function history(
 
 function xreadgroup(call: Call, all: readonly Collection[]): RespValue {
   const { args, data } = call;
-  if (!isWord(args[1]!, 'GROUP')) syntaxError();
-  const [group, consumer] = [call.text(2), call.text(3)];
-  const options = readOptionsOf(call, 4, true);
-  const { streamsAt, ids, count } = options;
+  const options = readOptionsOf(call);
+  const { groupAt, streamsAt, ids, count } = options;
+  const [group, consumer] = [call.text(groupAt), call.text(groupAt + 1)];
   const streams = ids.map((id, at) => {
     const stream = streamToWrite(all[at]!);
     if (stream.group(group) === undefined)
-      noGroup(args[2]!, args[streamsAt + at]!, ' in XREADGROUP with GROUP option');
+      noGroup(args[groupAt]!, args[streamsAt + at]!, ' in XREADGROUP with GROUP option');
     const text = byteString(id);
     if (text === '$') refuse(errorMeaningless);
     if (text !== '>') strictIdOf(id);
@@ -223,9 +208,9 @@ function xreadgroup(call: Call, all: readonly Collection[]): RespValue {
 }
 
 function xack({ args }: Call, stream: Stream): RespValue {
-  const ids = args.slice(3).map((id) => strictIdOf(id));
   const group = byteString(args[2]!);
   if (stream.group(group) === undefined) return 0;
+  const ids = args.slice(3).map((id) => strictIdOf(id));
   return ids.filter((id) => stream.acknowledge(group, id)).length;
 }
 
@@ -236,10 +221,11 @@ function idleOf({ deliveredAt }: Pick<Pending, 'deliveredAt'>, wall: number): nu
 
 function xpending({ args, data }: Call, values: Collection): RespValue {
   const isWhole = args.length === 3;
+  if (!isWhole && (args.length < 6 || args.length > 9)) syntaxError();
   const isIdle = !isWhole && isWord(args[3]!, 'IDLE');
   const rest = isIdle ? args.slice(5) : args.slice(3);
-  if (!isWhole && (rest.length < 3 || rest.length > 4)) syntaxError();
   const minIdle = isIdle ? clampedIntegerOf(args[4]!) : 0;
+  if (isIdle && rest.length < 3) syntaxError();
   const count = isWhole ? 0 : Math.max(0, clampedIntegerOf(rest[2]!));
   const [from, to] = isWhole ? [ID_MIN, ID_MAX] : [boundOf(rest[0]!, true), boundOf(rest[1]!, false)];
   const stream = streamToRead(values);
@@ -298,8 +284,8 @@ function claimOptionsOf(args: readonly Uint8Array[], from: number, wall: number)
       at++;
     } else if (isWord(arg, 'RETRYCOUNT') && value !== undefined) {
       const error = errorReply('ERR Invalid RETRYCOUNT option argument for XCLAIM');
-      options.deliveries = clampedIntegerOf(value, error);
-      if (options.deliveries < 0) refuse(error);
+      const deliveries = clampedIntegerOf(value, error);
+      options.deliveries = deliveries < 0 ? undefined : deliveries;
       at++;
     } else if (isWord(arg, 'LASTID') && value !== undefined) {
       options.lastId = strictIdOf(value);
@@ -335,7 +321,7 @@ function xclaim({ args, data }: Call, stream: Stream): RespValue {
   if (stream.group(group) === undefined) noGroup(args[2]!, args[1]!);
   const minIdle = Math.max(0, clampedIntegerOf(args[4]!, errorIdle));
   let end = 5;
-  while (end < args.length && /^\d/.test(byteString(args[end]!))) end++;
+  while (end < args.length && parseId(byteString(args[end]!)) !== undefined) end++;
   const ids = args.slice(5, end).map((id) => strictIdOf(id));
   const wall = data.wall();
   const options = claimOptionsOf(args, end, wall);
@@ -345,8 +331,9 @@ function xclaim({ args, data }: Call, stream: Stream): RespValue {
   const claimed: RespValue[] = [];
   for (const id of ids) {
     const before = stream.pendingOf(group, id);
-    if (before === undefined && !(options.isForced && stream.range(id, id, 1).length > 0)) continue;
-    if (before !== undefined && idleOf(before, wall) < minIdle) continue;
+    const isThere = stream.range(id, id, 1).length > 0;
+    if (before === undefined && !(options.isForced && isThere)) continue;
+    if (before !== undefined && isThere && idleOf(before, wall) < minIdle) continue;
     const deliveries = options.deliveries ?? (before?.deliveries ?? 1) + (options.isBrief ? 0 : 1);
     const next = { id, consumer, deliveredAt: options.deliveredAt, deliveries };
     claimed.push(...claim(stream, group, next, options.isBrief));
@@ -362,8 +349,8 @@ function xautoclaim({ args, data }: Call, values: Collection): RespValue {
   let isBrief = false;
   for (let at = 6; at < args.length; at++) {
     if (isWord(args[at]!, 'COUNT') && args[at + 1] !== undefined) {
-      count = clampedIntegerOf(args[++at]!, errorCount);
-      if (count <= 0) refuse(errorCount);
+      const given = integerOf(args[++at]!, errorCount);
+      count = given > 0 && given <= claimedMax ? Number(given) : refuse(errorCount);
     } else if (isWord(args[at]!, 'JUSTID')) isBrief = true;
     else syntaxError();
   }
@@ -396,11 +383,12 @@ function xautoclaim({ args, data }: Call, values: Collection): RespValue {
 
 // XINFO.
 
-function infoStream({ args, data }: Call, stream: Stream): RespValue {
+function infoStream(call: Call, stream: Stream): RespValue {
+  const { args } = call;
   if (!stream.exists) refuse(ERROR_NO_KEY);
   const isFull = args.length > 3;
-  if (isFull && (!isWord(args[3]!, 'FULL') || args.length === 5 || args.length > 6)) syntaxError();
-  if (args.length === 6 && !isWord(args[4]!, 'COUNT')) syntaxError();
+  if (isFull && (!isWord(args[3]!, 'FULL') || args.length === 5 || args.length > 6)) subcommandError(call);
+  if (args.length === 6 && !isWord(args[4]!, 'COUNT')) subcommandError(call);
   const given = args.length === 6 ? clampedIntegerOf(args[5]!) : fullDefault;
   const count = given > 0 ? given : given === 0 ? Number.POSITIVE_INFINITY : fullDefault;
   const { lastId, maxDeletedId, entriesAdded } = stream.facts;
@@ -428,20 +416,21 @@ function infoStream({ args, data }: Call, stream: Stream): RespValue {
     return new MapReply([...common, ...ends]);
   }
   const entries = stream.range(ID_MIN, ID_MAX, count).map((entry) => entryReply(stream, entry));
-  const groups = stream.groups().map((name) => fullGroup(stream, name, count, data.wall()));
+  const groups = stream.groups().map((name) => fullGroup(stream, name, count));
   return new MapReply([...common, ['entries', entries], ['groups', groups]]);
 }
 
-function fullGroup(stream: Stream, name: ByteString, count: number, _wall: number): RespValue {
+function fullGroup(stream: Stream, name: ByteString, count: number): RespValue {
   const group = stream.group(name)!;
   const pending = stream.pending(name);
   const consumers = stream.consumers(name).map((consumer) => {
     const own = pending.filter((one) => one.consumer === consumer);
-    const { seenAt } = stream.consumer(name, consumer)!;
+    const { seenAt, activeAt } = stream.consumer(name, consumer)!;
     const shown = own.slice(0, count);
     return new MapReply([
       ['name', bytesOf(consumer)],
       ['seen-time', seenAt],
+      ['active-time', activeAt === 0 ? -1 : activeAt],
       ['pel-count', own.length],
       ['pending', shown.map(({ id, deliveredAt, deliveries }) => [idReply(id), deliveredAt, deliveries])],
     ]);
@@ -454,7 +443,7 @@ function fullGroup(stream: Stream, name: ByteString, count: number, _wall: numbe
     ['lag', lagOf(stream, group)],
     ['pel-count', pending.length],
     [
-      'pel',
+      'pending',
       shown.map(({ id, consumer, deliveredAt, deliveries }) => [
         idReply(id),
         bytesOf(consumer),

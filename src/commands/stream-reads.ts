@@ -3,28 +3,16 @@
  * there was when the command came.
  */
 
-import { byteString } from '../base/bytes.ts';
+import { byteString, bytesOf } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
 import type { Collection } from '../rows/collection.ts';
-import { clampedIntegerOf, isWord, refuse } from './arguments.ts';
+import { KIND_STREAM } from '../rows/names.ts';
 import { block } from './blocking.ts';
 import type { Call, Handler, HandlerTable } from './command.ts';
-import { errorReply } from './replies.ts';
 import { gather } from './requests.ts';
 import { idReply, Stream } from './stream.ts';
 import { READ_GROUP } from './stream-groups.ts';
-import { READ, readOptionsOf } from './streams.ts';
-
-const errorTimeout = errorReply('ERR timeout is not an integer or out of range');
-const errorNegative = errorReply('ERR timeout is negative');
-
-/** Where BLOCK stands, if it does. */
-function blockAt(args: readonly Uint8Array[], from: number): number {
-  for (let at = from; at < args.length && !isWord(args[at]!, 'STREAMS'); at++) {
-    if (isWord(args[at]!, 'BLOCK')) return at;
-  }
-  return -1;
-}
+import { READ, type ReadOptions, readOptionsOf } from './streams.ts';
 
 /** Gives `then` the ids from which on to read: what is to come is after the last that there is. */
 function resolve(call: Call, ids: readonly Uint8Array[], then: (ids: readonly Uint8Array[]) => void): void {
@@ -40,30 +28,39 @@ function resolve(call: Call, ids: readonly Uint8Array[], then: (ids: readonly Ui
     done: (error: CodedError | undefined, found: Collection) => void,
   ): void => data.readCollection(key, requestOptions, (error, found) => done(error, found!));
   gather<Collection>(call, keys, ask, (all) => {
-    then(ids.map((id, at) => (isNew(id) ? idReply(new Stream(all[at]!).facts.lastId) : id)));
+    // A key of another type is refused by the read.
+    const isKnown = (at: number): boolean => all[at]!.kind === 0 || all[at]!.kind === KIND_STREAM;
+    then(ids.map((id, at) => (isNew(id) && isKnown(at) ? idReply(new Stream(all[at]!).facts.lastId) : id)));
   });
 }
 
-function waiting(from: number, plain: Handler, isGroup: boolean): Handler {
+/** The command without BLOCK and ids, its options in one order. */
+function plainOf({ args }: Call, { count, noAck, groupAt, streamsAt, ids }: ReadOptions): Uint8Array[] {
+  return [
+    args[0]!,
+    ...(groupAt === 0 ? [] : args.slice(groupAt - 1, groupAt + 2)),
+    ...(Number.isFinite(count) ? ['COUNT', String(count)].map(bytesOf) : []),
+    ...(noAck ? [bytesOf('NOACK')] : []),
+    ...args.slice(streamsAt - 1, -ids.length),
+  ];
+}
+
+function waiting(plain: Handler): Handler {
   return (call) => {
-    const { args, keys } = call;
-    const at = blockAt(args, from);
-    if (at < 0) {
+    const options = readOptionsOf(call);
+    const { timeoutMs, groupAt, ids } = options;
+    if (timeoutMs === undefined) {
       plain(call);
       return;
     }
-    const timeout = clampedIntegerOf(args[at + 1]!, errorTimeout);
-    if (timeout < 0) refuse(errorNegative);
-    const { ids } = readOptionsOf(call, from, isGroup);
-    const others = args.filter((_, place) => place !== at && place !== at + 1);
     const read = (known: readonly Uint8Array[]): void =>
-      block(call, { trials: [[...others.slice(0, -ids.length), ...known]], keys, timeout });
-    if (isGroup) read(ids);
-    else resolve(call, ids, read);
+      block(call, { trials: [[...plainOf(call, options), ...known]], keys: call.keys, timeout: timeoutMs });
+    if (groupAt === 0) resolve(call, ids, read);
+    else read(ids);
   };
 }
 
 export const STREAM_READS_HANDLERS: HandlerTable = {
-  xread: waiting(1, READ, false),
-  xreadgroup: waiting(4, READ_GROUP, true),
+  xread: waiting(READ),
+  xreadgroup: waiting(READ_GROUP),
 };

@@ -28,6 +28,9 @@ export type StreamId = ByteString;
 
 const u64Max = 2n ** 64n - 1n;
 const idBytes = 16;
+const idCharsMax = 127;
+/** Counts are kept in 48 bits, and stay at that. */
+const storedMax = 2 ** 48 - 1;
 
 export const ID_MIN: StreamId = '\0'.repeat(idBytes);
 export const ID_MAX: StreamId = '\xff'.repeat(idBytes);
@@ -89,6 +92,7 @@ function u64Of(text: string): bigint | undefined {
 
 /** `ms` or `ms-sequence`; undefined for anything else. @param missing the sequence where none is said */
 export function parseId(text: string, missing = 0n): StreamId | undefined {
+  if (text.length > idCharsMax) return undefined;
   const dash = text.indexOf('-');
   const time = u64Of(dash < 0 ? text : text.slice(0, dash));
   const sequence = dash < 0 ? missing : u64Of(text.slice(dash + 1));
@@ -204,7 +208,7 @@ export class Stream {
   #setFacts(name: ByteString, { lastId, maxDeletedId, entriesAdded }: StreamFacts): void {
     const value = encoded((writer) => {
       writer.rawText(lastId + maxDeletedId);
-      writer.u48(entriesAdded);
+      writer.u48(Math.min(entriesAdded, storedMax));
     });
     this.#values.set(name, value);
   }
@@ -484,7 +488,7 @@ export class Stream {
   setPending(group: ByteString, { id, consumer, deliveredAt, deliveries }: Pending): void {
     const value = encoded((writer) => {
       writer.u48(deliveredAt);
-      writer.u48(deliveries);
+      writer.u48(Math.min(deliveries, storedMax));
       writer.text(consumer);
     });
     this.#values.set(ofGroup('p', group) + id, value);

@@ -5,10 +5,11 @@
  */
 
 import { byteString } from '../base/bytes.ts';
+import { fitsInteger64 } from '../resp/number.ts';
 import { MapReply, NULL_ARRAY, OK, type RespValue } from '../resp/value.ts';
 import type { Collection } from '../rows/collection.ts';
 import { KIND_STREAM } from '../rows/names.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
+import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from './arguments.ts';
 import { expectKind, expectWritable, reading, readingAny, writing, writingAny } from './collections.ts';
 import type { Call, Handler, HandlerTable } from './command.ts';
 import { ERROR_NO_KEY, errorReply } from './replies.ts';
@@ -37,7 +38,7 @@ const errorLimitAlone = errorReply(
   'ERR syntax error, LIMIT cannot be used without specifying a trimming strategy',
 );
 const errorLimitExact = errorReply('ERR syntax error, LIMIT cannot be used without the special ~ option');
-const errorTrim = errorReply('ERR syntax error, XTRIM must be called with MAXLEN or MINID options');
+const errorTrim = errorReply('ERR syntax error, XTRIM must be called with a trimming strategy');
 const errorZeroId = errorReply('ERR The ID specified in XADD must be greater than 0-0');
 const errorSmallId = errorReply(
   'ERR The ID specified in XADD is equal or smaller than the target stream top item',
@@ -54,6 +55,9 @@ const errorSetAdded = errorReply(
 );
 const errorSetDeleted = errorReply(
   'ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id',
+);
+const errorSetBelowDeleted = errorReply(
+  'ERR The ID specified in XSETID is smaller than current max_deleted_entry_id',
 );
 const errorAdded = errorReply('ERR entries_added must be positive');
 
@@ -122,7 +126,7 @@ function addOptionsOf(args: readonly Uint8Array[], isAdd: boolean): AddOptions {
       break;
     } else syntaxError();
   }
-  if (limit !== undefined && trim === undefined) refuse(errorLimitAlone);
+  if (limit !== undefined && limit > 0 && trim === undefined) refuse(errorLimitAlone);
   if (!isAdd && trim === undefined) refuse(errorTrim);
   if (limit !== undefined && !isAbout) refuse(errorLimitExact);
   if (trim !== undefined && limit !== undefined && limit > 0) trim.limit = limit;
@@ -151,9 +155,9 @@ function nextId(stream: Stream, given: string, wall: number): StreamId {
   }
   const isOpenEnded = given.endsWith('-*');
   let id = parseId(isOpenEnded ? given.slice(0, -2) : given)!;
-  if (isOpenEnded && id.slice(0, 8) === lastId.slice(0, 8)) id = after;
-  if (id <= lastId || id.slice(0, 8) < lastId.slice(0, 8)) refuse(errorSmallId);
-  return id;
+  // The milliseconds that were asked for stay, also where their last sequence number is taken.
+  if (isOpenEnded && id.slice(0, 8) === after.slice(0, 8)) id = after;
+  return id > lastId ? id : refuse(errorSmallId);
 }
 
 function xadd({ args, data }: Call, values: Collection): RespValue {
@@ -194,6 +198,7 @@ function xrange({ args }: Call, values: Collection, isReverse: boolean): RespVal
 }
 
 function xdel({ args }: Call, stream: Stream): RespValue {
+  if (!stream.exists) return 0;
   const ids = args.slice(2).map((arg) => strictIdOf(arg));
   let count = 0;
   for (const id of ids) {
@@ -224,6 +229,7 @@ function xsetid({ args }: Call, values: Collection): RespValue {
   const stream = streamToWrite(values);
   if (!stream.exists) refuse(ERROR_NO_KEY);
   const { facts } = stream;
+  if (lastId < facts.maxDeletedId) refuse(errorSetBelowDeleted);
   const [top] = stream.range(ID_MIN, ID_MAX, 1, true);
   if (top !== undefined && lastId < top.id) refuse(errorSetId);
   if (entriesAdded !== undefined && entriesAdded < stream.length) refuse(errorSetAdded);
@@ -236,45 +242,70 @@ function xsetid({ args }: Call, values: Collection): RespValue {
   return OK;
 }
 
-const errorUnbalanced = errorReply(
-  "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.",
-);
+const errorNoGroup = errorReply('ERR Missing GROUP option for XREADGROUP');
+const errorTimeout = errorReply('ERR timeout is not an integer or out of range');
+const errorTimeoutNegative = errorReply('ERR timeout is negative');
+const errorTimeoutLarge = errorReply('ERR timeout is out of range');
 const errorGroupOnly = errorReply(
   'ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.',
 );
 
-/** What XREAD has before its streams. */
+/** What XREAD and XREADGROUP have before their streams. */
 export interface ReadOptions {
   readonly count: number;
   readonly noAck: boolean;
+  /** Of BLOCK: milliseconds, 0 for ever. */
+  readonly timeoutMs: number | undefined;
+  /** Where the group stands, before its consumer; 0 in XREAD. */
+  readonly groupAt: number;
   /** Where the first stream stands. */
   readonly streamsAt: number;
   readonly ids: readonly Uint8Array[];
 }
 
-/** @param from the first argument that may be an option */
-export function readOptionsOf({ args }: Call, from: number, isGroup: boolean): ReadOptions {
+function timeoutOf(bytes: Uint8Array, wall: number): number {
+  const timeoutMs = integerOf(bytes, errorTimeout);
+  if (timeoutMs < 0) refuse(errorTimeoutNegative);
+  return fitsInteger64(BigInt(timeoutMs) + BigInt(wall)) ? Number(timeoutMs) : refuse(errorTimeoutLarge);
+}
+
+/** Options come in any order, GROUP too. */
+export function readOptionsOf({ args, command, data }: Call): ReadOptions {
+  const isGroup = command.fullName === 'xreadgroup';
+  const expectGroup = (option: string): void => {
+    if (isGroup) return;
+    refuse(errorReply(`ERR The ${option} option is only supported by XREADGROUP. You called XREAD instead.`));
+  };
   let count = Number.POSITIVE_INFINITY;
   let noAck = false;
-  for (let at = from; at < args.length; at++) {
+  let timeoutMs: number | undefined;
+  let groupAt = 0;
+  let at = 1;
+  for (; at + 1 < args.length && !isWord(args[at]!, 'STREAMS'); at++) {
     const arg = args[at]!;
-    const value = args[at + 1];
-    if (isWord(arg, 'STREAMS') && value !== undefined) {
-      const streams = args.slice(at + 1);
-      if (streams.length % 2 !== 0) refuse(errorUnbalanced);
-      return { count, noAck, streamsAt: at + 1, ids: streams.slice(streams.length / 2) };
-    }
-    if (isWord(arg, 'COUNT') && value !== undefined) {
-      const given = clampedIntegerOf(value);
+    if (isWord(arg, 'COUNT')) {
+      const given = clampedIntegerOf(args[++at]!);
       count = given > 0 ? given : Number.POSITIVE_INFINITY;
-      at++;
-    } else if (isWord(arg, 'BLOCK') && value !== undefined) {
-      clampedIntegerOf(value);
-      at++;
-    } else if (isGroup && isWord(arg, 'NOACK')) noAck = true;
-    else syntaxError();
+    } else if (isWord(arg, 'BLOCK')) timeoutMs = timeoutOf(args[++at]!, data.wall());
+    else if (isWord(arg, 'GROUP') && at + 2 < args.length) {
+      expectGroup('GROUP');
+      groupAt = at + 1;
+      at += 2;
+    } else if (isWord(arg, 'NOACK')) {
+      expectGroup('NOACK');
+      noAck = true;
+    } else syntaxError();
   }
-  return syntaxError();
+  const streams = args.slice(at + 1);
+  if (streams.length === 0) syntaxError();
+  if (streams.length % 2 !== 0) {
+    const wanted = `for each stream key an ID or '${isGroup ? '>' : '$'}' must be specified.`;
+    refuse(errorReply(`ERR Unbalanced '${command.fullName}' list of streams: ${wanted}`));
+  }
+  if (isGroup && groupAt === 0) refuse(errorNoGroup);
+  // Keys are found behind the first word STREAMS that can be the option: a name that comes so late would be taken for it.
+  if (groupAt > 2 && args.slice(groupAt, groupAt + 2).some((name) => isWord(name, 'STREAMS'))) syntaxError();
+  return { count, noAck, timeoutMs, groupAt, streamsAt: at + 1, ids: streams.slice(streams.length / 2) };
 }
 
 /** What was read of each stream by its key, or nil if that is nothing. */
@@ -284,7 +315,7 @@ export function streamsReply(call: Call, found: readonly (readonly [RespValue, R
 }
 
 function xread(call: Call, all: readonly Collection[]): RespValue {
-  const { count, streamsAt, ids } = readOptionsOf(call, 1, false);
+  const { count, streamsAt, ids } = readOptionsOf(call);
   const after = ids.map((id, at) => {
     const stream = streamToRead(all[at]!);
     const text = byteString(id);

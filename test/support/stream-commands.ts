@@ -79,7 +79,13 @@ export function streamCommand(prng: Prng, turn: number): string[] {
     ],
     () => ['XINFO', 'GROUPS', key()],
     () => ['XINFO', 'CONSUMERS', key(), group()],
-    () => ['XSETID', key(), id(), ...maybe('ENTRIESADDED', '50', 'MAXDELETEDID', id())],
+    // No id that may be below a deleted one: Redis refuses that since 7.2, and the server may be older.
+    () => [
+      'XSETID',
+      key(),
+      `${Math.floor(turn / 20)}-3`,
+      ...maybe('ENTRIESADDED', '50', 'MAXDELETEDID', id()),
+    ],
     () => (prng.chance(0.2) ? ['DEL', key()] : ['TYPE', key()]),
     () => ['SET', '{t}word', 'a'],
   ];

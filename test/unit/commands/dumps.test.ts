@@ -40,6 +40,17 @@ function sealed(content: Uint8Array): Uint8Array {
 }
 
 describe('RESTORE', () => {
+  it('works out how much a group has read, where the Redis that dumped it did not count', () => {
+    const { client } = fakeServer(new FakeNode());
+    for (const time of [4, 5, 6]) client.ask(`xadd log ${time} n 1`);
+    // Without the form before them, and counts, ids and the seal behind them.
+    const entries = (client.send(['dump', 'log']).reply as Uint8Array).subarray(1, -19);
+    const [length, lastId, name, groupId] = [3, [6, 0], [1, 0x67], [4, 0]] as const;
+    const old = Uint8Array.of(15, ...entries, length, ...lastId, 1, ...name, ...groupId, 0, 0);
+    client.send(['restore', 'old', '0', sealed(old)]);
+    assert.match(client.ask('xinfo groups old'), /entries-read\|:1\|\$3\|lag\|:2\|$/);
+  });
+
   it('makes the values that several versions of Redis dumped, and DUMP gives them back', () => {
     const restored = new Set<string>();
     for (const { version, key, dump } of dumps) {
