@@ -5,6 +5,8 @@
 import type { CommandSpec, KeySpec } from './command.ts';
 
 const inOneSlot = 'The keys must lie in one slot: give them a common `{tag}`.';
+const order =
+  'Without `ASC` or `DESC` members come in the order of their bytes, and `ANY` takes the first of them that lie in the area.';
 
 /** Another key may be named, from this argument on. */
 function storesAfter(from: number): KeySpec {
@@ -81,6 +83,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'key (from=FROMMEMBER member|(longitude_latitude=FROMLONLAT longitude:double latitude:double)) (by=(circle=BYRADIUS radius:double (unit=M|KM|FT|MI))|(box=BYBOX width:double height:double (unit=M|KM|FT|MI))) [order=ASC|DESC] [count=COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]',
     order: 'read',
+    differs: order,
   },
   {
     name: 'geosearchstore',
@@ -97,7 +100,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'destination source (from=FROMMEMBER member|(longitude_latitude=FROMLONLAT longitude:double latitude:double)) (by=(circle=BYRADIUS radius:double (unit=M|KM|FT|MI))|(box=BYBOX width:double height:double (unit=M|KM|FT|MI))) [order=ASC|DESC] [count=COUNT count [ANY]] [STOREDIST]',
     order: 'update',
-    differs: inOneSlot,
+    differs: `${inOneSlot} ${order}`,
   },
   {
     name: 'georadius',
@@ -114,7 +117,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'key longitude:double latitude:double radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count=COUNT count [ANY]] [order=ASC|DESC] [STORE key] [STOREDIST key]',
     order: 'update',
-    differs: inOneSlot,
+    differs: `${inOneSlot} ${order}`,
   },
   {
     name: 'georadius_ro',
@@ -130,6 +133,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'key longitude:double latitude:double radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count=COUNT count [ANY]] [order=ASC|DESC]',
     order: 'read',
+    differs: order,
   },
   {
     name: 'georadiusbymember',
@@ -146,7 +150,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'key member radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count=COUNT count [ANY]] [order=ASC|DESC] [STORE key] [STOREDIST key]',
     order: 'update',
-    differs: inOneSlot,
+    differs: `${inOneSlot} ${order}`,
   },
   {
     name: 'georadiusbymember_ro',
@@ -162,5 +166,6 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'key member radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count=COUNT count [ANY]] [order=ASC|DESC]',
     order: 'read',
+    differs: order,
   },
 ];

@@ -44,6 +44,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(1)',
         syntax: 'key [full=FULL [COUNT count]]',
         order: 'read',
+        differs: '`radix-tree-keys` and `radix-tree-nodes` tell nothing of its size: there is no such tree.',
       },
       {
         name: 'groups',
@@ -129,6 +130,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'key group consumer min-idle-time id... [IDLE ms:integer] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]',
     order: 'update',
+    differs: '`RETRYCOUNT` over 2^48 - 1 becomes that.',
   },
   {
     name: 'xautoclaim',
@@ -250,6 +252,8 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     syntax:
       '(group_consumer=GROUP group consumer) [COUNT count] [BLOCK milliseconds] [NOACK] (streams=STREAMS key... id...)',
     order: 'update',
+    differs:
+      'The streams must lie in one slot. A group or consumer may be named `STREAMS` only where `GROUP` is the first option.',
   },
   {
     name: 'xrange',
@@ -279,6 +283,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
       'O(N), with N being the number of evicted entries. Constant times are very small however, since entries are organized in macro nodes containing multiple entries that can be released with a single deallocation',
     syntax: 'key (trim=(strategy=MAXLEN|MINID) [operator==|~] threshold [LIMIT count])',
     order: 'update',
+    differs: 'With `~` it removes as many entries as without, up to `LIMIT`.',
   },
   {
     name: 'xsetid',
@@ -292,6 +297,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: 'key last-id [ENTRIESADDED entries_added:integer] [MAXDELETEDID max_deleted_entry_id]',
     order: 'update',
+    differs: '`ENTRIESADDED` over 2^48 - 1 becomes that.',
   },
   {
     name: 'xadd',
@@ -308,6 +314,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'key [NOMKSTREAM] [trim=(strategy=MAXLEN|MINID) [operator==|~] threshold [LIMIT count]] (id_or_auto=*|id) (field_value=field value)...',
     order: 'update',
+    differs: 'With `~` it removes as many entries as without, up to `LIMIT`.',
   },
   {
     name: 'xrevrange',
