@@ -83,7 +83,7 @@ export function streamCommand(prng: Prng, turn: number): string[] {
     () => [
       'XSETID',
       key(),
-      `${Math.floor(turn / 20)}-3`,
+      `${Math.floor(turn / 20)}-${3 + prng.below(6) * prng.below(5)}`,
       ...maybe('ENTRIESADDED', '50', 'MAXDELETEDID', id()),
     ],
     () => (prng.chance(0.2) ? ['DEL', key()] : ['TYPE', key()]),
