@@ -50,7 +50,7 @@ What holds for all of them:
   under \`PC/EC\` ([guarantees](guarantees.md#linearizable-keys-p6)).
 - The commands of one connection take effect in the order they were sent, also when they are pipelined,
   where it can be seen: on one key, and around commands that are not about keys.
-- A key has at most 65,000 bytes; key and value together have a limit (256 KiB by default).
+- A key has at most 32,000 bytes; key and value together have a limit (256 KiB by default).
 - A key whose time has come is gone at that moment, within the offset of the clocks.
 
 ## Errors

@@ -11,7 +11,7 @@ import type { Command } from './command.ts';
 import { errorReply } from './replies.ts';
 
 /** The longest key, bytes: what fits in the messages between nodes. */
-export const KEY_BYTES_MAX = 65_000;
+export const KEY_BYTES_MAX = 32_000;
 
 const noKeys: readonly ByteString[] = [];
 const errorReserved = errorReply(

@@ -4,7 +4,7 @@
  * before the call returns (a read answered from local memory), at the latest a little after the
  * request's deadline.
  *
- * Keys are byte strings (`src/base/bytes.ts`), at most 65,000 bytes. Errors are `CodedError`s whose
+ * Keys are byte strings (`src/base/bytes.ts`), at most 32,000 bytes. Errors are `CodedError`s whose
  * `outcome` says what became of the data.
  */
 

@@ -25,7 +25,7 @@ describe('the dispatcher', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     const key = 'k'.repeat(65_001);
-    assert.match(client.askArgs(['get', key]), /^-ERR key is too long: 65001 bytes, the limit is 65000/);
+    assert.match(client.askArgs(['get', key]), /^-ERR key is too long: 65001 bytes, the limit is 32000/);
     assert.match(client.askArgs(['mget', 'a', key]), /^-ERR key is too long/);
     assert.deepEqual(node.log, []);
     assert.equal(client.askArgs(['get', key.slice(1)]), '$-1|');
