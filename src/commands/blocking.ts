@@ -60,7 +60,7 @@ function timeoutOf(bytes: Uint8Array, wall: number): number {
 }
 
 /** Carries out a plain command in the place of a call, and gives its reply. */
-function perform(call: Call, args: Trial, done: (reply: RespValue) => void): void {
+export function perform(call: Call, args: Trial, done: (reply: RespValue) => void): void {
   const { context, data, session } = call;
   const finish = (own: Call, reply: RespValue | undefined): void => {
     own.replied = true;

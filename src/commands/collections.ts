@@ -110,7 +110,7 @@ export function writingAny(run: CollectionRun): Handler {
   };
 }
 
-function areOfOneSlot(keys: readonly ByteString[]): boolean {
+export function areOfOneSlot(keys: readonly ByteString[]): boolean {
   if (keys.length < 2) return true;
   const slot = slotOf(keys[0]!);
   return keys.every((key) => slotOf(key) === slot);

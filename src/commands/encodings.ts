@@ -31,6 +31,7 @@ export function encodingOf(content: Uint8Array | Collection): string {
   }
   switch (content.kind) {
     case KIND_LIST: {
+      if (2 * content.size > listBytesMax) return 'quicklist';
       const bytes = content.names().reduce((sum, name) => sum + content.get(name)!.value.length + 2, 0);
       return bytes <= listBytesMax ? 'listpack' : 'quicklist';
     }

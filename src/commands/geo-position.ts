@@ -19,13 +19,20 @@ const scoreMax = 2 ** 54 - 2;
 const earthRadius = 6372797.560856;
 const alphabet = '0123456789bcdefghjkmnpqrstuvwxyz';
 
-/** The latitude lies in the even bits. The eastern and the northern edge are one step further than 26 bits reach, as in Redis. */
-function hashOf({ longitude, latitude }: Position, latitudeMax: number): number {
-  const across = Math.floor(((longitude + LONGITUDE_MAX) / (2 * LONGITUDE_MAX)) * steps);
-  const up = Math.floor(((latitude + latitudeMax) / (2 * latitudeMax)) * steps);
+/** The eastern and the northern edge are one step further than 26 bits reach, as in Redis. */
+function stepOf(degrees: number, max: number): number {
+  return Math.floor(((degrees + max) / (2 * max)) * steps);
+}
+
+/** The steps of the latitude lie in the even bits. */
+function interleaved(across: number, up: number): number {
   let hash = 0;
   for (let bit = 26; bit >= 0; bit--) hash = hash * 4 + ((across >> bit) & 1) * 2 + ((up >> bit) & 1);
   return hash;
+}
+
+function hashOf({ longitude, latitude }: Position, latitudeMax: number): number {
+  return interleaved(stepOf(longitude, LONGITUDE_MAX), stepOf(latitude, latitudeMax));
 }
 
 export function scoreOfPosition(position: Position): number {
@@ -77,4 +84,45 @@ export function distanceBetween(a: Position, b: Position): number {
   const [from, to] = [radians(a.latitude), radians(b.latitude)];
   const up = Math.sin((to - from) / 2);
   return 2 * earthRadius * Math.asin(Math.sqrt(up * up + Math.cos(from) * Math.cos(to) * across * across));
+}
+
+/** Scores from one to another, the end left out; without one all from there on. */
+export type ScoreSpan = readonly [from: number, to?: number];
+
+/** An area is covered by at most so many squares each way. */
+const squaresMax = 4;
+
+/**
+ * Spans of scores, in order, among which are all places up to so many metres east or west, and north or south, of one. Places whose steps
+ * begin with the same bits lie in one square, and have scores that stand together.
+ */
+export function scoresAround({ longitude, latitude }: Position, across: number, up: number): ScoreSpan[] {
+  const height = up / earthRadius / radians(1);
+  const [south, north] = [
+    Math.max(latitude - height, -LATITUDE_MAX),
+    Math.min(latitude + height, LATITUDE_MAX),
+  ];
+  // A metre is most degrees wide where the pole is nearest.
+  const sine =
+    Math.sin(Math.min(across / earthRadius, Math.PI) / 2) / Math.cos(radians(Math.max(-south, north)));
+  const width = (2 * Math.asin(Math.min(sine, 1))) / radians(1);
+  // One step more each way, for what is rounded.
+  let [left, right] = [
+    stepOf(longitude - width, LONGITUDE_MAX) - 1,
+    stepOf(longitude + width, LONGITUDE_MAX) + 1,
+  ];
+  let [low, high] = [
+    Math.max(stepOf(south, LATITUDE_MAX) - 1, 0),
+    Math.min(stepOf(north, LATITUDE_MAX) + 1, steps - 1),
+  ];
+  let side = 1;
+  for (; right - left >= squaresMax || high - low >= squaresMax; side *= 2)
+    [left, right, low, high] = [left >> 1, right >> 1, low >> 1, high >> 1];
+  const firsts: Set<number> = new Set();
+  // Beyond 180° it goes on from the other side.
+  for (let x = left; x <= right; x++)
+    for (let y = low; y <= high; y++) firsts.add(interleaved((x * side) & (steps - 1), y * side));
+  const squares = [...firsts].sort((a, b) => a - b).map((first): ScoreSpan => [first, first + side * side]);
+  // What lies on an edge, or is no place, is in no square.
+  return [[-Infinity, 0], ...squares, [steps * steps]];
 }

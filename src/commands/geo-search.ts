@@ -1,8 +1,8 @@
 /**
- * What GEOSEARCH, GEORADIUS and their like ask for, and what they find. All members are looked at: a collection is read as a whole anyway.
+ * What GEOSEARCH, GEORADIUS and their like ask for, and what they find. Only members near the area are looked at, by their scores.
  */
 
-import { type ByteString, byteString } from '../base/bytes.ts';
+import { byteString } from '../base/bytes.ts';
 import { formatDouble, parseDouble } from '../resp/number.ts';
 import type { Collection } from '../rows/collection.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
@@ -14,9 +14,10 @@ import {
   LONGITUDE_MAX,
   type Position,
   positionOfScore,
+  scoresAround,
 } from './geo-position.ts';
 import { errorReply } from './replies.ts';
-import { type Scored, scoreOf } from './score-order.ts';
+import { countWhile, type Scored, scoredBetween, scoreOf } from './score-order.ts';
 
 const errorFloat = errorReply('ERR value is not a valid float');
 const errorUnit = errorReply('ERR unsupported unit provided. please use M, KM, FT, MI');
@@ -89,6 +90,8 @@ class SearchReader {
   #from: 'member' | 'place' | undefined;
   #by: 'radius' | 'box' | undefined;
   #reach: Reach = () => undefined;
+  /** Metres from the middle that nothing is beyond: east or west, and north or south. */
+  #extent: readonly [across: number, up: number] = [0, 0];
   #unit = 1;
   #order = 0;
   #count = 0;
@@ -204,6 +207,7 @@ class SearchReader {
     this.#unit = unitOf(unit);
     const most = radius * this.#unit;
     this.#by = 'radius';
+    this.#extent = [most, most];
     this.#reach = (center, place) => {
       const distance = distanceBetween(center, place);
       return distance > most ? undefined : distance;
@@ -217,6 +221,7 @@ class SearchReader {
     this.#unit = unitOf(unit);
     const [across, up] = [(width * this.#unit) / 2, (height * this.#unit) / 2];
     this.#by = 'box';
+    this.#extent = [across, up];
     this.#reach = (center, place) => {
       if (distanceNorth(place.latitude, center.latitude) > up) return undefined;
       const beside = { longitude: center.longitude, latitude: place.latitude };
@@ -247,9 +252,9 @@ class SearchReader {
     const most = this.#count === 0 ? Infinity : this.#count;
     const isAny = this.#words.has('ANY');
     const found: Found[] = [];
-    for (const member of this.#set.names()) {
+    for (const scored of this.#near(center)) {
       if (isAny && found.length >= most) break;
-      const one = this.#look(center, member);
+      const one = this.#look(center, scored);
       if (one !== undefined) found.push(one);
     }
     // Of a number of them the nearest are meant.
@@ -258,8 +263,14 @@ class SearchReader {
     return found.slice(0, most);
   }
 
-  #look(center: Position, member: ByteString): Found | undefined {
-    const score = scoreOf(this.#set, member)!;
+  *#near(center: Position): Generator<Scored> {
+    const set = this.#set;
+    const below = (end: number): number => countWhile(set, ({ score }) => score < end);
+    for (const [from, to] of scoresAround(center, ...this.#extent))
+      yield* scoredBetween(set, below(from), to === undefined ? set.size : below(to));
+  }
+
+  #look(center: Position, { member, score }: Scored): Found | undefined {
     const position = positionOfScore(score);
     const distance = this.#reach(center, position);
     return distance === undefined ? undefined : { member, score, position, distance: distance / this.#unit };

@@ -108,16 +108,42 @@ function lset({ args }: Call, list: Collection): RespValue {
   return OK;
 }
 
+/** So many positions are listed at a time: what is looked for mostly stands near an end. */
+const pageElements = 256;
+
+/**
+ * Where an element stands in a list, from one end on and as far as it is asked for.
+ * @param lengthMax so many are compared
+ */
+function* indicesOf(
+  list: Collection,
+  element: Uint8Array,
+  from: Side,
+  lengthMax = Infinity,
+): Generator<number> {
+  const { size } = list;
+  const compared = Math.min(size, lengthMax);
+  for (let step = 0; step < compared; ) {
+    const end = Math.min(step + pageElements, compared);
+    const page =
+      from === 'left' ? list.namesBetween(step, end) : list.namesBetween(size - end, size - step).reverse();
+    for (const name of page) {
+      if (equalBytes(list.get(name)!.value, element)) yield from === 'left' ? step : size - 1 - step;
+      step++;
+    }
+  }
+}
+
 function linsert({ args }: Call, list: Collection): RespValue {
   const [, , where, pivot, element] = args as [Uint8Array, Uint8Array, Uint8Array, Uint8Array, Uint8Array];
   const isAfter = isWord(where, 'AFTER');
   if (!isAfter && !isWord(where, 'BEFORE')) syntaxError();
   expectKind(list, KIND_LIST);
   if (list.kind === 0) return 0;
-  const names = list.names();
-  const at = names.findIndex((name) => equalBytes(list.get(name)!.value, pivot));
-  if (at < 0) return -1;
-  const [before, after] = isAfter ? [names[at], names[at + 1]] : [names[at - 1], names[at]];
+  const [at] = indicesOf(list, pivot, 'left');
+  if (at === undefined) return -1;
+  const next = isAfter ? at + 1 : at;
+  const [before, after] = [next === 0 ? undefined : list.nameAt(next - 1), list.nameAt(next)];
   if (before === undefined || after === undefined) return push(list, isAfter ? 'right' : 'left', [element]);
   list.set(positionBetween(before, after, list.mark()), element);
   return list.size;
@@ -127,12 +153,9 @@ function linsert({ args }: Call, list: Collection): RespValue {
 function lrem({ args }: Call, list: Collection): RespValue {
   const count = clampedIntegerOf(args[2]!);
   expectKind(list, KIND_LIST);
-  const names = count < 0 ? list.names().reverse() : list.names();
   const gone: ByteString[] = [];
-  // No further than needed: each value of a large list is read from its part.
-  for (const name of names) {
-    if (equalBytes(list.get(name)!.value, args[3]!) && gone.push(name) === Math.abs(count)) break;
-  }
+  for (const at of indicesOf(list, args[3]!, count < 0 ? 'right' : 'left'))
+    if (gone.push(list.nameAt(at)!) === Math.abs(count)) break;
   for (const name of gone) list.delete(name);
   return gone.length;
 }
@@ -157,16 +180,10 @@ function lpos({ args }: Call, list: Collection): RespValue {
     else syntaxError();
   }
   expectKind(list, KIND_LIST);
-  const names = list.names();
-  const compared = lengthMax === 0 ? names.length : Math.min(names.length, lengthMax);
-  const wanted = count === undefined ? 1 : count === 0 ? names.length : count;
   const found: number[] = [];
   let matches = 0;
-  for (let step = 0; step < compared && found.length < wanted; step++) {
-    const index = rank > 0 ? step : names.length - 1 - step;
-    if (equalBytes(list.get(names[index]!)!.value, args[2]!) && ++matches >= Math.abs(rank))
-      found.push(index);
-  }
+  for (const at of indicesOf(list, args[2]!, rank > 0 ? 'left' : 'right', lengthMax || Infinity))
+    if (++matches >= Math.abs(rank) && found.push(at) === (count ?? 1)) break;
   return count === undefined ? (found[0] ?? null) : found;
 }
 

@@ -3,12 +3,15 @@
  */
 
 import type { ByteString } from '../base/bytes.ts';
+import type { RespValue } from '../resp/value.ts';
+import type { Collection } from '../rows/collection.ts';
 import { ROW_HEADER_BYTES } from '../rows/row.ts';
 import { clampedIntegerOf, isWord, syntaxError } from './arguments.ts';
 import type { Call, HandlerTable } from './command.ts';
 import { encodingOf } from './encodings.ts';
 import { errorReply } from './replies.ts';
 import { readContent, readRow } from './requests.ts';
+import { performTogether } from './transactions.ts';
 
 const errorNoFrequency = errorReply(
   'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.',
@@ -32,25 +35,27 @@ function figure(
   readRow(call, (row) => call.reply(row === undefined ? null : (value ?? otherwise)));
 }
 
+/** Answers with something about what a key holds. Tools ask that of every key: a large collection is looked at where it is. */
+function describe(call: Call, tell: (content: Uint8Array | Collection) => RespValue): void {
+  const answer = (content: Uint8Array | Collection | undefined): void =>
+    call.reply(content === undefined ? null : tell(content));
+  readContent(call, answer, call.key, () => performTogether([call]));
+}
+
 function memoryUsage(call: Call): void {
   const { args } = call;
   for (let at = 3; at < args.length; at += 2) {
     if (!isWord(args[at]!, 'SAMPLES') || at + 1 === args.length) syntaxError();
     if (clampedIntegerOf(args[at + 1]!) < 0) syntaxError();
   }
-  readContent(call, (content) => {
-    if (content === undefined) {
-      call.reply(null);
-      return;
-    }
+  describe(call, (content) => {
     const valueBytes = content instanceof Uint8Array ? content.length : content.bytes;
-    call.reply(ROW_HEADER_BYTES + valueBytes + call.key.length + rowKeyOverheadBytes + rowOverheadBytes);
+    return ROW_HEADER_BYTES + valueBytes + call.key.length + rowKeyOverheadBytes + rowOverheadBytes;
   });
 }
 
 export const OBJECT_HANDLERS: HandlerTable = {
-  'object|encoding': (call) =>
-    readContent(call, (content) => call.reply(content === undefined ? null : encodingOf(content))),
+  'object|encoding': (call) => describe(call, encodingOf),
   'object|refcount': (call) => readRow(call, (row) => call.reply(row === undefined ? null : 1)),
   'object|freq': (call) => figure(call, (key) => call.data.frequency(key), errorNoFrequency),
   'object|idletime': (call) => figure(call, (key) => call.data.idleSeconds(key), errorNoIdleTime),

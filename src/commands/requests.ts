@@ -5,7 +5,7 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
-import type { RequestOptions, UpdateReply } from '../node/api/api.ts';
+import type { CollectionDone, RequestOptions, UpdateReply } from '../node/api/api.ts';
 import { UpdateError } from '../node/api/api.ts';
 import { ErrorReply, OK, type RespValue } from '../resp/value.ts';
 import type { Collection } from '../rows/collection.ts';
@@ -48,11 +48,15 @@ export function readString(
   readRow(call, look, options);
 }
 
-/** Reads a key and gives what it holds: the bytes of a string, a collection, or undefined. */
+/**
+ * Reads a key and gives what it holds: the bytes of a string, a collection, or undefined.
+ * @param ofLarge answers in its place for a large collection, which is then not brought here
+ */
 export function readContent(
   call: Call,
   then: (content: Uint8Array | Collection | undefined) => void,
   key: ByteString = call.key,
+  ofLarge?: () => void,
 ): void {
   const { data, requestOptions, context } = call;
   data.read(key, requestOptions, (error, row) => {
@@ -64,15 +68,17 @@ export function readContent(
       context.statistics.keyspaceHits++;
       then(rowValue(row));
     } else {
-      data.readCollection(key, requestOptions, (failure, collection) => {
+      const found: CollectionDone = (failure, collection) => {
         if (failure !== undefined) call.fail(failure);
+        else if (collection!.isClosed) ofLarge!();
         // It became something else in between.
-        else if (!collection!.isCollection) readContent(call, then, key);
+        else if (!collection!.isCollection) readContent(call, then, key, ofLarge);
         else {
           context.statistics.keyspaceHits++;
           then(collection);
         }
-      });
+      };
+      data.readCollection(key, requestOptions, found, ofLarge !== undefined);
     }
   });
 }

@@ -163,6 +163,21 @@ function deliver(
   return entries.map((entry) => entryReply(stream, entry));
 }
 
+/** The first so many that are wanted, up to an id. */
+function firstOf(
+  all: Iterable<Pending>,
+  to: StreamId,
+  count: number,
+  isWanted: (one: Pending) => boolean,
+): Pending[] {
+  const found: Pending[] = [];
+  for (const one of all) {
+    if (found.length >= count || one.id > to) break;
+    if (isWanted(one)) found.push(one);
+  }
+  return found;
+}
+
 /** What a consumer was given and has not acknowledged, after an id. */
 function history(
   stream: Stream,
@@ -171,8 +186,8 @@ function history(
   after: StreamId,
   { count, wall }: { readonly count: number; readonly wall: number },
 ): RespValue[] {
-  const own = stream.pending(group).filter(({ id, consumer }) => consumer === name && id > after);
-  return own.slice(0, count).flatMap((pending): RespValue[] => {
+  const isOwn = ({ id, consumer }: Pending): boolean => consumer === name && id > after;
+  return firstOf(stream.pendingFrom(group, after), ID_MAX, count, isOwn).flatMap((pending): RespValue[] => {
     const { id, deliveries } = pending;
     const entries = stream.range(id, id);
     if (entries.length === 0) return [[idReply(id), NULL_ARRAY]];
@@ -231,8 +246,8 @@ function xpending({ args, data }: Call, values: Collection): RespValue {
   const stream = streamToRead(values);
   const group = byteString(args[2]!);
   if (stream.group(group) === undefined) noGroup(args[2]!, args[1]!);
-  const pending = stream.pending(group);
   if (isWhole) {
+    const pending = stream.pending(group);
     if (pending.length === 0) return [0, null, null, NULL_ARRAY];
     const byConsumer = Map.groupBy(pending, ({ consumer }) => consumer);
     const counts = [...byConsumer]
@@ -242,16 +257,16 @@ function xpending({ args, data }: Call, values: Collection): RespValue {
   }
   const wall = data.wall();
   const consumer = rest[3] === undefined ? undefined : byteString(rest[3]);
-  return pending
-    .filter((one) => one.id >= from && one.id <= to && idleOf(one, wall) >= minIdle)
-    .filter((one) => consumer === undefined || one.consumer === consumer)
-    .slice(0, count)
-    .map(({ id, consumer: own, deliveredAt, deliveries }) => [
+  const isWanted = (one: Pending): boolean =>
+    idleOf(one, wall) >= minIdle && (consumer === undefined || one.consumer === consumer);
+  return firstOf(stream.pendingFrom(group, from), to, count, isWanted).map(
+    ({ id, consumer: own, deliveredAt, deliveries }) => [
       idReply(id),
       bytesOf(own),
       idleOf({ deliveredAt }, wall),
       deliveries,
-    ]);
+    ],
+  );
 }
 
 interface ClaimOptions {
@@ -358,16 +373,15 @@ function xautoclaim({ args, data }: Call, values: Collection): RespValue {
   const [group, consumer] = [byteString(args[2]!), byteString(args[3]!)];
   if (stream.group(group) === undefined) noGroup(args[2]!, args[1]!);
   const wall = data.wall();
-  const left = stream.pending(group).filter(({ id }) => id >= from);
   const claimed: RespValue[] = [];
   const gone: RespValue[] = [];
-  let at = 0;
-  for (
-    let attempts = count * attemptsPerClaim;
-    at < left.length && attempts > 0 && count > 0;
-    at++, attempts--
-  ) {
-    const before = left[at]!;
+  let attempts = count * attemptsPerClaim;
+  let cursor = ID_MIN;
+  for (const before of stream.pendingFrom(group, from)) {
+    if (attempts-- === 0 || count === 0) {
+      cursor = before.id;
+      break;
+    }
     const deliveries = before.deliveries + (isBrief ? 0 : 1);
     const isThere = stream.range(before.id, before.id, 1).length > 0;
     if (isThere && idleOf(before, wall) < minIdle) continue;
@@ -378,7 +392,7 @@ function xautoclaim({ args, data }: Call, values: Collection): RespValue {
     count--;
   }
   meet(stream, group, consumer, wall, claimed.length > 0);
-  return [idReply(left[at]?.id ?? ID_MIN), claimed, gone];
+  return [idReply(cursor), claimed, gone];
 }
 
 // XINFO.
@@ -423,8 +437,9 @@ function infoStream(call: Call, stream: Stream): RespValue {
 function fullGroup(stream: Stream, name: ByteString, count: number): RespValue {
   const group = stream.group(name)!;
   const pending = stream.pending(name);
+  const byConsumer = Map.groupBy(pending, ({ consumer }) => consumer);
   const consumers = stream.consumers(name).map((consumer) => {
-    const own = pending.filter((one) => one.consumer === consumer);
+    const own = byConsumer.get(consumer) ?? [];
     const { seenAt, activeAt } = stream.consumer(name, consumer)!;
     const shown = own.slice(0, count);
     return new MapReply([
@@ -462,7 +477,7 @@ function infoGroups(_: Call, stream: Stream): RespValue {
     return new MapReply([
       ['name', bytesOf(name)],
       ['consumers', stream.consumers(name).length],
-      ['pending', stream.pending(name).length],
+      ['pending', stream.pendingCount(name)],
       ['last-delivered-id', idReply(group.lastId)],
       ['entries-read', group.entriesRead === READ_UNKNOWN ? null : group.entriesRead],
       ['lag', lagOf(stream, group)],
@@ -474,12 +489,12 @@ function infoConsumers({ args, data }: Call, stream: Stream): RespValue {
   if (!stream.exists) refuse(ERROR_NO_KEY);
   const group = byteString(args[3]!);
   if (stream.group(group) === undefined) noGroup(args[3]!, args[2]!, 'XGROUP');
-  const pending = stream.pending(group);
+  const byConsumer = Map.groupBy(stream.pending(group), ({ consumer }) => consumer);
   return stream.consumers(group).map((name) => {
     const { seenAt, activeAt } = stream.consumer(group, name)!;
     return new MapReply([
       ['name', bytesOf(name)],
-      ['pending', pending.filter(({ consumer }) => consumer === name).length],
+      ['pending', byConsumer.get(name)?.length ?? 0],
       ['idle', Math.max(0, data.wall() - seenAt)],
       ['inactive', activeAt === 0 ? -1 : Math.max(0, data.wall() - activeAt)],
     ]);

@@ -4,33 +4,73 @@
  */
 
 import { byteString, bytesOf } from '../base/bytes.ts';
-import type { CodedError } from '../base/errors.ts';
-import type { Collection } from '../rows/collection.ts';
-import { KIND_STREAM } from '../rows/names.ts';
-import { block } from './blocking.ts';
+import { ErrorReply, MapReply, type RespValue } from '../resp/value.ts';
+import { block, perform } from './blocking.ts';
+import { areOfOneSlot } from './collections.ts';
 import type { Call, Handler, HandlerTable } from './command.ts';
-import { gather } from './requests.ts';
-import { idReply, Stream } from './stream.ts';
+import { ERROR_WRONG_TYPE, gather } from './requests.ts';
 import { READ_GROUP } from './stream-groups.ts';
-import { READ, type ReadOptions, readOptionsOf } from './streams.ts';
+import { READ, type ReadOptions, readOptionsOf, streamsReply } from './streams.ts';
 
-/** Gives `then` the ids from which on to read: what is to come is after the last that there is. */
-function resolve(call: Call, ids: readonly Uint8Array[], then: (ids: readonly Uint8Array[]) => void): void {
-  const { data, keys, requestOptions } = call;
-  const isNew = (id: Uint8Array): boolean => byteString(id) === '$';
-  if (!ids.some(isNew)) {
-    then(ids);
+const newestWords = ['+', '-', 'COUNT', '1'].map(bytesOf);
+
+/**
+ * Carries out a command for each stream of a call, where that stream is: a large one is not to be brought here.
+ * @param commandOf undefined for a stream of which nothing is asked
+ */
+function askEach(
+  call: Call,
+  commandOf: (at: number) => readonly Uint8Array[] | undefined,
+  then: (replies: readonly RespValue[]) => void,
+): void {
+  gather<RespValue>(
+    call,
+    call.keys,
+    (_, at, done) => {
+      const command = commandOf(at);
+      if (command === undefined) done(undefined, null);
+      else perform(call, command, (reply) => done(undefined, reply));
+    },
+    then,
+  );
+}
+
+/** Gives `then` the ids from which on to read: what is to come is after the newest entry that there is. */
+function resolve(
+  call: Call,
+  { streamsAt, ids }: ReadOptions,
+  then: (ids: readonly Uint8Array[]) => void,
+): void {
+  const newestOf = (at: number): Uint8Array[] | undefined =>
+    byteString(ids[at]!) === '$'
+      ? [bytesOf('xrevrange'), call.args[streamsAt + at]!, ...newestWords]
+      : undefined;
+  askEach(call, newestOf, (replies) => {
+    // A key of another type is refused by the read.
+    const failure = replies.find(
+      (reply) => reply instanceof ErrorReply && reply.code !== ERROR_WRONG_TYPE.code,
+    );
+    const idOf = (id: Uint8Array, at: number): Uint8Array =>
+      Array.isArray(replies[at]) ? ((replies[at] as [Uint8Array][])[0]?.[0] ?? bytesOf('0')) : id;
+    if (failure !== undefined) call.reply(failure);
+    else then(ids.map(idOf));
+  });
+}
+
+/** XREAD without a wait. Streams of several slots are read each by itself. */
+function read(call: Call): void {
+  if (call.isInProgram || areOfOneSlot(call.keys)) {
+    READ(call);
     return;
   }
-  const ask = (
-    key: string,
-    _: number,
-    done: (error: CodedError | undefined, found: Collection) => void,
-  ): void => data.readCollection(key, requestOptions, (error, found) => done(error, found!));
-  gather<Collection>(call, keys, ask, (all) => {
-    // A key of another type is refused by the read.
-    const isKnown = (at: number): boolean => all[at]!.kind === 0 || all[at]!.kind === KIND_STREAM;
-    then(ids.map((id, at) => (isNew(id) && isKnown(at) ? idReply(new Stream(all[at]!).facts.lastId) : id)));
+  const { args } = call;
+  const { streamsAt, ids } = readOptionsOf(call);
+  const readOf = (at: number): Uint8Array[] => [...args.slice(0, streamsAt), args[streamsAt + at]!, ids[at]!];
+  askEach(call, readOf, (replies) => {
+    const found = replies.flatMap((reply) =>
+      reply instanceof MapReply ? reply.pairs : Array.isArray(reply) ? (reply as MapReply['pairs']) : [],
+    );
+    call.reply(replies.find((reply) => reply instanceof ErrorReply) ?? streamsReply(call, found));
   });
 }
 
@@ -53,14 +93,14 @@ function waiting(plain: Handler): Handler {
       plain(call);
       return;
     }
-    const read = (known: readonly Uint8Array[]): void =>
+    const wait = (known: readonly Uint8Array[]): void =>
       block(call, { trials: [[...plainOf(call, options), ...known]], keys: call.keys, timeout: timeoutMs });
-    if (groupAt === 0) resolve(call, ids, read);
-    else read(ids);
+    if (groupAt === 0) resolve(call, options, wait);
+    else wait(ids);
   };
 }
 
 export const STREAM_READS_HANDLERS: HandlerTable = {
-  xread: waiting(READ),
+  xread: waiting(read),
   xreadgroup: waiting(READ_GROUP),
 };

@@ -473,6 +473,19 @@ export class Stream {
     return this.#names(ofGroup('p', group)).map((name) => this.#pendingAt(name));
   }
 
+  /** The same from an id on, as far as it is asked for. They may be changed meanwhile. */
+  *pendingFrom(group: ByteString, id: StreamId): Generator<Pending> {
+    const prefix = ofGroup('p', group);
+    const firstFrom = (name: ByteString): ByteString => this.#values.nameAt(this.#values.placeOf(name)) ?? '';
+    for (let name = firstFrom(prefix + id); name.startsWith(prefix); name = firstFrom(`${name}\0`))
+      yield this.#pendingAt(name);
+  }
+
+  pendingCount(group: ByteString): number {
+    const prefix = ofGroup('p', group);
+    return this.#values.placeOf(`${prefix}${ID_MAX}\0`) - this.#values.placeOf(prefix);
+  }
+
   pendingOf(group: ByteString, id: StreamId): Pending | undefined {
     const name = ofGroup('p', group) + id;
     return this.#values.get(name) === undefined ? undefined : this.#pendingAt(name);

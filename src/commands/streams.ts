@@ -332,7 +332,7 @@ function xread(call: Call, all: readonly Collection[]): RespValue {
   return streamsReply(call, found);
 }
 
-/** XREAD without a wait. */
+/** XREAD without a wait, of streams that are read together. */
 export const READ: Handler = readingAny((call, ...all) => xread(call, all));
 
 export const STREAMS_HANDLERS: HandlerTable = {

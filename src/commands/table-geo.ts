@@ -6,7 +6,7 @@ import type { CommandSpec, KeySpec } from './command.ts';
 
 const inOneSlot = 'The keys must lie in one slot: give them a common `{tag}`.';
 const order =
-  'Without `ASC` or `DESC` members come in the order of their bytes, and `ANY` takes the first of them that lie in the area.';
+  'Without `ASC` or `DESC` members come in the order of their scores, and `ANY` takes the first of them that lie in the area.';
 
 /** Another key may be named, from this argument on. */
 function storesAfter(from: number): KeySpec {

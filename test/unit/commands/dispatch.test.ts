@@ -24,8 +24,8 @@ describe('the dispatcher', () => {
   it('refuses a key that no message between nodes can hold', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
-    const key = 'k'.repeat(65_001);
-    assert.match(client.askArgs(['get', key]), /^-ERR key is too long: 65001 bytes, the limit is 32000/);
+    const key = 'k'.repeat(32_001);
+    assert.match(client.askArgs(['get', key]), /^-ERR key is too long: 32001 bytes, the limit is 32000/);
     assert.match(client.askArgs(['mget', 'a', key]), /^-ERR key is too long/);
     assert.deepEqual(node.log, []);
     assert.equal(client.askArgs(['get', key.slice(1)]), '$-1|');

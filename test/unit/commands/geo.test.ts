@@ -2,6 +2,15 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { Prng } from '../../../src/base/prng.ts';
+import {
+  distanceBetween,
+  distanceNorth,
+  LATITUDE_MAX,
+  positionOfScore,
+  scoreOfPosition,
+  scoresAround,
+} from '../../../src/commands/geo-position.ts';
 import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 
@@ -57,4 +66,33 @@ it('the hash of a member is an integer, whatever its score', () => {
     client.ask('geosearch s frommember odd byradius 1 m withhash'),
     '*1|*2|$3|odd|:-9223372036854775808|',
   );
+});
+
+it('the scores around a place hold all that lies within reach of it', () => {
+  const random = new Prng(26);
+  const between = (low: number, high: number): number => low + (random.u32() / 2 ** 32) * (high - low);
+  const within = (value: number, max: number): number => Math.min(Math.max(value, -max), max);
+  let reached = 0;
+  for (let run = 0; run < 20_000; run++) {
+    const longitude = random.pick([between(-180, 180), 180, -180, between(179.9, 180), 0]);
+    const latitude = random.pick([between(-85, 85), LATITUDE_MAX, between(-LATITUDE_MAX, -84), 0]);
+    const center = { longitude, latitude };
+    const apart = 10 ** between(-6, 2.3);
+    const east = longitude + between(-apart, apart);
+    const score = scoreOfPosition({
+      longitude: random.chance(0.1) ? within(east, 180) : ((east + 540) % 360) - 180,
+      latitude: within(latitude + between(-apart, apart), LATITUDE_MAX),
+    });
+    const place = positionOfScore(score);
+    const radius = distanceBetween(center, place);
+    const beside = { longitude, latitude: place.latitude };
+    const box = [distanceBetween(place, beside), distanceNorth(place.latitude, latitude)] as const;
+    for (const spans of [scoresAround(center, radius, radius), scoresAround(center, ...box)]) {
+      const holding = spans.filter(([from, to = Infinity]) => from <= score && score < to);
+      assert.equal(holding.length, 1, JSON.stringify({ center, place }));
+      assert.ok(spans.length <= 18);
+    }
+    if (score < 2 ** 52) reached++;
+  }
+  assert.ok(reached > 10_000);
 });
