@@ -44,6 +44,8 @@ const claimedMax = 2n ** 59n - 1n;
 /** XAUTOCLAIM looks at so many for each that it may claim. */
 const attemptsPerClaim = 10;
 const fullDefault = 10;
+/** That a consumer asked in vain is written only so often, milliseconds: each write wakes those who wait for the stream, itself too. */
+const seenEveryMs = 1000;
 
 function noGroup(group: Uint8Array, key: Uint8Array, where = ''): never {
   const [groupText, keyText] = [byteString(group), byteString(key)];
@@ -140,6 +142,7 @@ function removeConsumer({ args }: Call, stream: Stream, group: ByteString): Resp
 /** Who asks is a consumer from then on. */
 function meet(stream: Stream, group: ByteString, name: ByteString, wall: number, isActive: boolean): void {
   const known = stream.consumer(group, name);
+  if (known !== undefined && !isActive && wall - known.seenAt < seenEveryMs) return;
   stream.setConsumer(group, name, { seenAt: wall, activeAt: isActive ? wall : (known?.activeAt ?? 0) });
 }
 

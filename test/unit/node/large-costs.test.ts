@@ -1,4 +1,4 @@
-/** What Redis answers of a large collection at once, Dure does too: at any node, and by a look at few of its values. */
+/** What Redis answers of a large collection at once, Dure does too: at any node, and by a look at few of its values. To wait costs nothing. */
 
 import assert from 'node:assert/strict';
 import { before, it } from 'node:test';
@@ -81,4 +81,20 @@ it('streams of several slots are a map in RESP3', () => {
   client.session.protocol = 3;
   const entries = (key: string): string => last(key).slice('*2|'.length);
   assert.equal(ask('XREAD STREAMS a none b 4999 0 4999'.split(' ')), `%2|${entries('a')}${entries('b')}`);
+});
+
+it('a consumer that waits for entries does not wake itself', () => {
+  assert.equal(ask('XGROUP CREATE quiet g $ MKSTREAM'.split(' ')), '+OK|');
+  const answer = client.send('XREADGROUP GROUP g c BLOCK 0 STREAMS quiet >'.split(' '));
+  const stored: Set<string> = new Set();
+  for (let ms = 0; ms < 500; ms++) {
+    // Time passes between any two steps.
+    for (const id of cluster.ids) cluster.seat(id).clock.wallMs++;
+    for (const id of cluster.ids) cluster.endTurn(id);
+    for (const from of cluster.ids)
+      for (const to of cluster.ids)
+        if (from !== to && cluster.waiting(from, to).length > 0) cluster.deliver(from, to);
+    stored.add(String(cluster.stored('n1', 'quiet')));
+  }
+  assert.deepEqual([answer.pending, stored.size], [true, 2]);
 });
