@@ -262,6 +262,11 @@ export class Replica {
     return !this.#isFlushDurable || this.#batchOf(rowKey) !== undefined;
   }
 
+  /** Whether storage has been given a change of this row, and may show it, but has not said that it is durable. */
+  isUnderway(rowKey: RowKey): boolean {
+    return this.#underway?.rows.has(rowKey) === true;
+  }
+
   #batchOf(rowKey: RowKey): WriteBatch | undefined {
     if (this.#writeBatch.rows.size > 0 && this.#writeBatch.rows.has(rowKey)) return this.#writeBatch;
     return this.#underway?.rows.has(rowKey) ? this.#underway : undefined;

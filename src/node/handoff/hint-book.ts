@@ -404,7 +404,7 @@ export class HintBook {
 
   /**
    * The row to send for a hint: the one kept, or for a reference the one the replica holds now. Undefined
-   * when there is nothing to send: the hint is gone, cannot be read, or was worth nothing and is forgotten.
+   * when there is nothing to send now: the row is not durable yet, or the hint is gone, cannot be read, or was worth nothing and is forgotten.
    * @throws CodedError when storage cannot say.
    */
   rowToSend(id: NodeId, rowKey: RowKey): Row | undefined {
@@ -412,6 +412,10 @@ export class HintBook {
     const value = this.#get(id, rowKey);
     if (value === undefined) return undefined;
     const row = isFullHint(value) ? this.#intact(id, rowKey, value) : this.#held(rowKey);
+    // Siblings are durable here before anybody hears of them: who had them would else take a power failure for the loss of this disk.
+    const isEarly =
+      row !== undefined && !isFullHint(value) && isSiblingsRow(row) && this.#store.isUnderway(rowKey);
+    if (isEarly) return undefined;
     if (row !== undefined && !(this.#store.isFlushDurable && this.#store.isFlushed(rowKey, row))) return row;
     // What cannot be read may be the only copy of its row: see `src/node/handoff/hint-mender.ts`.
     if (row !== undefined || !isFullHint(value)) this.forget(id, rowKey);

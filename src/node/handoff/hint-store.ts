@@ -30,4 +30,5 @@ export interface HintStore {
   merge(rowKey: RowKey, row: Row, waiter: HintWaiter | undefined): void;
   answer(rowKey: RowKey, row: Row | undefined, out: HintReader): void;
   peek(rowKey: RowKey): Row | undefined;
+  isUnderway(rowKey: RowKey): boolean;
 }

@@ -96,6 +96,21 @@ describe('taking', () => {
     assert.ok(house.book.rowToSend('x', rowKeyOf('pear')) !== undefined);
   });
 
+  test('siblings that storage shows before they are durable are handed over afterwards', () => {
+    const house = new HintHouse();
+    const key = rowKeyOf('plum');
+    const event = { time: T, logical: 0, actor: 7, counter: 1 };
+    const value = { kind: KIND_STRING, value: bytesOf('one'), expireAt: 0 };
+    const row = rowOfVersions(key, { vector: [event], register: undefined, siblings: [{ event, value }] })!;
+    house.book.refer('x', key, T);
+    house.storage.automatic = false;
+    house.hold('plum', row);
+    house.storage.entries.set(key, row);
+    assert.equal(house.book.rowToSend('x', key), undefined);
+    house.storage.complete();
+    assert.deepEqual(house.book.rowToSend('x', key), new Uint8Array(row));
+  });
+
   test('siblings take the place of no damaged hint: it may have had some that they do not know', () => {
     const house = new HintHouse();
     const key = rowKeyOf('plum');
