@@ -3,10 +3,11 @@
  * are rather carried out there.
  */
 
-import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../../base/bytes.ts';
+import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { emptySet } from '../../causality/version-set.ts';
 import { Collection } from '../../rows/collection.ts';
+import { bytesOfCollection, fillFrom } from '../../rows/collection-bytes.ts';
 import { STAMP_NONE } from '../../rows/row.ts';
 import type { Program } from '../api/api.ts';
 
@@ -25,16 +26,7 @@ export const WHOLE: Program = {
       const message = `the collection is ${collection.bytes} bytes and can be read as a whole up to ${bytesMax}: read it in pages, or in ranges`;
       throw new CodedError('invalid', 'none', message);
     }
-    const writer = new ByteWriter(collection.bytes + 64);
-    writer.u8(collection.kind);
-    writer.u48(collection.expireAt);
-    for (const name of collection.names()) {
-      const { value, expireAt } = collection.get(name)!;
-      writer.text(name);
-      writer.u48(expireAt);
-      writer.blob(value);
-    }
-    return writer.take();
+    return bytesOfCollection(collection);
   },
 };
 
@@ -44,15 +36,8 @@ export function argumentsOfWhole(key: ByteString): Uint8Array[] {
 
 /** What `WHOLE` replied. */
 export function wholeOf(reply: Uint8Array): Collection {
-  const reader = new ByteReader(reply);
   const collection = new Collection(emptySet(), 0, STAMP_NONE);
   collection.mayPart = true;
-  collection.kindNew = reader.u8();
-  collection.expireAtNew = reader.u48();
-  while (reader.remaining > 0) {
-    const name = reader.text();
-    const expireAt = reader.u48();
-    collection.set(name, reader.blob(), expireAt);
-  }
+  fillFrom(collection, reply);
   return collection;
 }
