@@ -79,13 +79,26 @@ function problemOf(asked: Asked, before: TrackingOptions | undefined): ErrorRepl
   return isSwitched ? errorSwitchChoice : undefined;
 }
 
+/** Those that begin with another, or with which another begins. When they are sorted, all that begin with one follow it. */
+function overlapping(prefixes: readonly ByteString[]): ReadonlySet<ByteString> {
+  const found = new Set<ByteString>();
+  let shortest: ByteString | undefined;
+  for (const prefix of prefixes.toSorted()) {
+    if (shortest !== undefined && prefix.startsWith(shortest)) found.add(shortest).add(prefix);
+    else shortest = prefix;
+  }
+  return found;
+}
+
 /** Each key is told once: of the prefixes of a connection none may begin with another. */
 function overlapOf(prefixes: readonly ByteString[], before: ReadonlySet<ByteString>): ErrorReply | undefined {
   const overlap = (one: ByteString, other: ByteString): boolean =>
     one.startsWith(other) || other.startsWith(one);
   const shown = (prefix: ByteString): string => utf8Text(bytesOf(prefix));
   const rule = 'Prefixes for a single client must not overlap.';
+  const suspects = overlapping([...before, ...prefixes]);
   for (const [at, one] of prefixes.entries()) {
+    if (!suspects.has(one)) continue;
     for (const other of before) {
       if (!overlap(one, other)) continue;
       return errorReply(

@@ -49,7 +49,7 @@ function discard(call: Call): void {
 function watch(call: Call): void {
   const { session, keys } = call;
   if (session.queued !== undefined) refuse(errorWatchInside);
-  const [first = ''] = [...session.watched.keys(), ...keys];
+  const first = session.watched.keys().next().value ?? call.key;
   if (keys.some((key) => slotOf(key) !== slotOf(first))) refuse(errorCrossSlot);
   gather<Versions | undefined>(
     call,

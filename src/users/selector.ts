@@ -55,16 +55,16 @@ export class Selector {
   #isOpen = false;
   /** Every command is allowed. */
   #isWhole = false;
-  /** Rules about commands since the last about all of them: `+get`, `-@write`. */
-  #rules: string[] = [];
+  /** Rules about commands since the last about all of them: `+get`, `-@write`; by what follows the sign. */
+  readonly #rules: Map<string, string> = new Map();
   /** By `Command.index`: 1 where it is allowed. */
   readonly #allowed: Uint8Array;
   /** First arguments with which a command is allowed that otherwise is not, in small letters. */
   readonly #firstArguments: Map<number, Set<string>> = new Map();
   #isOfAllKeys = false;
-  #patterns: KeyPattern[] = [];
+  readonly #patterns: Map<ByteString, KeyPattern> = new Map();
   #isOfAllChannels = false;
-  #channels: ByteString[] = [];
+  readonly #channels: Set<ByteString> = new Set();
 
   constructor(table: KnownCommands) {
     this.#table = table;
@@ -103,12 +103,12 @@ export class Selector {
 
   #setAllKeys(isAll: boolean): undefined {
     this.#isOfAllKeys = isAll;
-    this.#patterns = [];
+    this.#patterns.clear();
   }
 
   #setAllChannels(isAll: boolean): undefined {
     this.#isOfAllChannels = isAll;
-    this.#channels = [];
+    this.#channels.clear();
   }
 
   #setAllCommands(isAll: boolean): undefined {
@@ -116,7 +116,7 @@ export class Selector {
     this.#isWhole = isAll;
     this.#allowed.fill(isAll ? 1 : 0);
     this.#firstArguments.clear();
-    this.#rules = [];
+    this.#rules.clear();
   }
 
   #addPattern(rule: ByteString): string | undefined {
@@ -132,8 +132,8 @@ export class Selector {
     const pattern = rule.slice(at);
     if (hasSpaces(pattern)) return RULE_SYNTAX;
     if (pattern.length > PATTERN_CHARS_MAX) return ruleLongPattern;
-    const known = this.#patterns.find((each) => each.pattern === pattern);
-    if (known === undefined) this.#patterns.push({ pattern, access });
+    const known = this.#patterns.get(pattern);
+    if (known === undefined) this.#patterns.set(pattern, { pattern, access });
     else known.access |= access;
     return undefined;
   }
@@ -142,7 +142,7 @@ export class Selector {
     if (this.#isOfAllChannels) return ruleAllChannels;
     if (hasSpaces(pattern)) return RULE_SYNTAX;
     if (pattern.length > PATTERN_CHARS_MAX) return ruleLongPattern;
-    if (!this.#channels.includes(pattern)) this.#channels.push(pattern);
+    this.#channels.add(pattern);
     return undefined;
   }
 
@@ -199,28 +199,29 @@ export class Selector {
   /** Writes a rule down in place of those that it overrules. */
   #note(rule: string): void {
     const name = rule.slice(1);
-    this.#rules = this.#rules.filter((known) => {
-      const other = known.slice(1);
-      return other !== name && !other.startsWith(`${name}|`);
-    });
-    this.#rules.push(rule);
+    this.#rules.delete(name);
+    // Nothing stands below a subcommand or a first argument, of which there may be any number.
+    if (!name.includes('|')) {
+      for (const other of this.#rules.keys()) if (other.startsWith(`${name}|`)) this.#rules.delete(other);
+    }
+    this.#rules.set(name, rule);
   }
 
   // What it comes to.
 
   /** As ACL GETUSER tells it: `-@all +get`. */
   get commands(): string {
-    return [this.#isOpen ? '+@all' : '-@all', ...this.#rules].join(' ');
+    return [this.#isOpen ? '+@all' : '-@all', ...this.#rules.values()].join(' ');
   }
 
   get keys(): ByteString {
     if (this.#isOfAllKeys) return '~*';
     const signs = ['', '%R~', '%W~', '~'];
-    return this.#patterns.map(({ pattern, access }) => signs[access] + pattern).join(' ');
+    return [...this.#patterns.values()].map(({ pattern, access }) => signs[access] + pattern).join(' ');
   }
 
   get channels(): ByteString {
-    return this.#isOfAllChannels ? '&*' : this.#channels.map((channel) => `&${channel}`).join(' ');
+    return this.#isOfAllChannels ? '&*' : [...this.#channels].map((channel) => `&${channel}`).join(' ');
   }
 
   /** Rules that make it of a new one: as ACL LIST shows it. */
@@ -245,7 +246,7 @@ export class Selector {
   /** @param access bits of what is done with the key; none where only its being there is asked for */
   allowsKey(key: ByteString, access: number): boolean {
     if (this.#isOfAllKeys) return true;
-    for (const each of this.#patterns) {
+    for (const each of this.#patterns.values()) {
       if ((each.access & access) === access && matchesGlob(each.pattern, key)) return true;
     }
     return false;
@@ -253,15 +254,14 @@ export class Selector {
 
   /** Whether all keys may be read: those that are not known before (SORT with BY or GET). */
   get readsAllKeys(): boolean {
-    return (
-      this.#isOfAllKeys ||
-      this.#patterns.some(({ pattern, access }) => pattern === '*' && (access & ACCESS_READ) !== 0)
-    );
+    return this.#isOfAllKeys || ((this.#patterns.get('*')?.access ?? 0) & ACCESS_READ) !== 0;
   }
 
   /** @param isPattern of PSUBSCRIBE: it must be among the patterns as it stands */
   allowsChannel(channel: ByteString, isPattern: boolean): boolean {
     if (this.#isOfAllChannels) return true;
-    return this.#channels.some((each) => (isPattern ? each === channel : matchesGlob(each, channel)));
+    if (isPattern) return this.#channels.has(channel);
+    for (const each of this.#channels) if (matchesGlob(each, channel)) return true;
+    return false;
   }
 }

@@ -38,7 +38,7 @@ export class UserRules {
   /** They have the password of the configuration. */
   #isConfigured = false;
   /** SHA-256, in hex digits. */
-  #passwords: string[] = [];
+  readonly #passwords: Set<string> = new Set();
   /** Their own, and those in brackets. */
   selectors: Selector[];
 
@@ -101,7 +101,7 @@ export class UserRules {
   }
 
   #setPasswords(word: string): void {
-    this.#passwords = [];
+    this.#passwords.clear();
     this.#isWithoutPassword = word === 'nopass';
     this.#isConfigured = word === configured;
   }
@@ -114,15 +114,14 @@ export class UserRules {
   }
 
   #add(digest: string): undefined {
-    if (!this.#passwords.includes(digest)) this.#passwords.push(digest);
+    this.#passwords.add(digest);
     this.#isWithoutPassword = false;
   }
 
   #remove(digest: string): string | undefined {
-    const at = this.#passwords.indexOf(digest);
+    const wasThere = this.#passwords.delete(digest);
     const isConfigured = this.#isConfigured && this.#digests.passwordDigest === digest;
-    if (at < 0 && !isConfigured) return ruleNoPassword;
-    if (at >= 0) this.#passwords.splice(at, 1);
+    if (!wasThere && !isConfigured) return ruleNoPassword;
     if (isConfigured) this.#isConfigured = false;
     return undefined;
   }
@@ -144,7 +143,7 @@ export class UserRules {
   /** Anybody may be this user, without a password. */
   get isOpen(): boolean {
     if (this.#isWithoutPassword) return true;
-    return this.#isConfigured && this.#digests.passwordDigest === undefined && this.#passwords.length === 0;
+    return this.#isConfigured && this.#digests.passwordDigest === undefined && this.#passwords.size === 0;
   }
 
   accepts(password: Uint8Array): boolean {
@@ -163,8 +162,8 @@ export class UserRules {
   /** SHA-256 of their passwords. */
   get passwords(): readonly string[] {
     const { passwordDigest } = this.#digests;
-    const isListed = passwordDigest === undefined || this.#passwords.includes(passwordDigest);
-    return !this.#isConfigured || isListed ? this.#passwords : [passwordDigest, ...this.#passwords];
+    const isListed = passwordDigest === undefined || this.#passwords.has(passwordDigest);
+    return !this.#isConfigured || isListed ? [...this.#passwords] : [passwordDigest, ...this.#passwords];
   }
 
   /** As ACL GETUSER lists them. */
@@ -190,7 +189,7 @@ export class UserRules {
   // As other nodes are told of them.
 
   encode(): Uint8Array {
-    const passwords = this.#passwords.map((digest) => `#${digest}`);
+    const passwords = [...this.#passwords].map((digest) => `#${digest}`);
     const own = [this.isOn ? 'on' : 'off', ...(this.#isTrusting ? ['skip-sanitize-payload'] : [])];
     if (this.#isConfigured) own.push(configured);
     if (this.#isWithoutPassword) own.push('nopass');
