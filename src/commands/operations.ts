@@ -44,11 +44,10 @@ import { Statistics } from './statistics.ts';
 import { COMMANDS } from './table.ts';
 import { type CommandRunner, TRANSACT_PROGRAM, transactProgram } from './transact.ts';
 import {
-  areShort,
   decodeTransaction,
   EXEC_PROGRAM,
-  encodeReplies,
   isWatched,
+  ReplyList,
   type WatchedKey,
 } from './transaction-codec.ts';
 import { UPDATES } from './updates.ts';
@@ -224,9 +223,10 @@ function transactionProgram(scripts: ScriptsContext, script: Program): Program {
         const data = new ViewData(view, UPDATES, programs, eventClasses, outbox);
         const workplace = { context, data, database, protocol, account: accountOf(rights) };
         outbox.length = 0;
-        const replies = steps.map(({ command, own, keys }) => perform(workplace, command, own, keys));
-        if (outbox.length === 0 && areShort(replies)) return replies;
-        return encodeReplies([...replies, ...outbox.map(valueOfPublished)], repliesBytesMax);
+        const replies = new ReplyList(repliesBytesMax);
+        for (const { command, own, keys } of steps) replies.add(perform(workplace, command, own, keys));
+        for (const published of outbox) replies.add(valueOfPublished(published));
+        return replies.end();
       },
     };
   };

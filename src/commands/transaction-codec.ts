@@ -11,7 +11,7 @@ import { CodedError } from '../base/errors.ts';
 import type { UpdateReply } from '../node/api/api.ts';
 import { encodeReply, writeArrayHeader } from '../resp/encoder.ts';
 import { REPLY_LIMITS_DEFAULT, ReplyParser } from '../resp/reply-parser.ts';
-import { NULL_ARRAY, type RespValue } from '../resp/value.ts';
+import { NULL_ARRAY, type RespValue, SimpleString } from '../resp/value.ts';
 import { DATABASE_COUNT } from '../ring/databases.ts';
 
 /** The name of the program. */
@@ -142,12 +142,74 @@ export function encodeReplies(replies: readonly RespValue[], bytesMax: number): 
   } catch (error) {
     if (!(error instanceof WriterFull)) throw error;
   }
+  throw tooLong(bytesMax);
+}
+
+function tooLong(bytesMax: number): CodedError {
   const message = `the answer would be more than ${bytesMax} bytes; nothing was written; ask for less at a time`;
-  throw new CodedError('invalid', 'fail', message);
+  return new CodedError('invalid', 'fail', message);
+}
+
+/**
+ * The replies of a transaction, as they come. One that may be large is encoded when the next comes: so it is noticed in time
+ * that a short command asks for a large collection again and again.
+ */
+export class ReplyList {
+  readonly #bytesMax: number;
+  #held: RespValue[] = [];
+  /** Those before the ones that are held. */
+  #writer: ByteWriter | undefined;
+  #count = 0;
+
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax;
+  }
+
+  /** @throws CodedError `invalid` for more than `bytesMax` */
+  add(reply: RespValue): void {
+    if (this.#count > 0 && mayBeLarge(this.#held.at(-1)!)) this.#encodeHeld();
+    this.#held.push(reply);
+    this.#count++;
+  }
+
+  /** What `decodeReplies` reads. @throws CodedError `invalid` for more than `bytesMax` */
+  end(): UpdateReply {
+    const held = this.#held;
+    if (this.#writer === undefined) return areShort(held) ? held : encodeReplies(held, this.#bytesMax);
+    const encoded = this.#encodeHeld();
+    const writer = briefWriter(encoded.length + 64);
+    writeArrayHeader(writer, this.#count);
+    writer.raw(encoded);
+    if (writer.length > this.#bytesMax) throw tooLong(this.#bytesMax);
+    return writer.view();
+  }
+
+  #encodeHeld(): Uint8Array {
+    this.#writer ??= briefWriter(64);
+    const writer = this.#writer;
+    writer.bytesMax = 2 * this.#bytesMax;
+    try {
+      writeItems(writer, this.#held);
+    } catch (error) {
+      throw error instanceof WriterFull ? tooLong(this.#bytesMax) : error;
+    }
+    if (writer.length > this.#bytesMax) throw tooLong(this.#bytesMax);
+    this.#held = [];
+    return writer.view();
+  }
+}
+
+function mayBeLarge(reply: RespValue): boolean {
+  if (reply instanceof Uint8Array) return reply.length > 256;
+  return typeof reply === 'object' && reply !== null && !(reply instanceof SimpleString);
 }
 
 function writeList(writer: ByteWriter, replies: readonly RespValue[]): void {
   writeArrayHeader(writer, replies.length);
+  writeItems(writer, replies);
+}
+
+function writeItems(writer: ByteWriter, replies: readonly RespValue[]): void {
   for (const reply of replies) {
     // Who is answered in RESP2 tells no array from no value.
     if (isList(reply)) writeList(writer, reply);
@@ -159,7 +221,7 @@ function writeList(writer: ByteWriter, replies: readonly RespValue[]): void {
 const shortBytesMax = 65_536;
 
 /** Whether replies need not be encoded: numbers, values and nothing. Most are, of commands that change something. */
-export function areShort(replies: readonly RespValue[]): replies is readonly (number | Uint8Array | null)[] {
+function areShort(replies: readonly RespValue[]): replies is readonly (number | Uint8Array | null)[] {
   let bytes = 0;
   for (const reply of replies) {
     if (reply instanceof Uint8Array) bytes += reply.length;
