@@ -157,6 +157,13 @@ const operators: ReadonlyMap<string, (a: number, b: number) => number> = new Map
   ['XOR', (a: number, b: number) => a ^ b],
 ]);
 
+/** Each read of a key may be a copy of its value, and to name it again changes nothing, except that two cancel out in XOR. */
+function withoutRepeats(keys: readonly string[], isXor: boolean): string[] {
+  const isEven = new Map<string, boolean>();
+  for (const key of keys) isEven.set(key, isXor && isEven.get(key) === false);
+  return [...isEven].flatMap(([key, isTwice]) => (isTwice ? [key, key] : [key]));
+}
+
 function bitop(call: Call): void {
   const { keys, data, session } = call;
   const name = byteString(call.args[1]!).toUpperCase();
@@ -168,7 +175,7 @@ function bitop(call: Call): void {
     _: number,
     done: (error: CodedError | undefined, row: Row | undefined) => void,
   ): void => data.read(key, call.requestOptions, done);
-  gather<Row | undefined>(call, keys.slice(1), ask, (rows) => {
+  gather<Row | undefined>(call, withoutRepeats(keys.slice(1), name === 'XOR'), ask, (rows) => {
     if (rows.some((row) => row !== undefined && rowKind(row) !== KIND_STRING)) {
       call.reply(ERROR_WRONG_TYPE);
       return;

@@ -3,6 +3,7 @@
  */
 
 import { type ByteString, byteString, bytesOf, utf8Text } from '../base/bytes.ts';
+import { memoized } from '../base/memoized.ts';
 import { TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, type TopicKind } from '../node/api/pubsub.ts';
 import { parseSafeInteger } from '../resp/number.ts';
 import { OK, VerbatimReply } from '../resp/value.ts';
@@ -13,6 +14,11 @@ import { errorReply } from './replies.ts';
 import type { Session } from './session.ts';
 
 const errorName = errorReply('ERR Client names cannot contain spaces, newlines or special characters.');
+/** Names may be long, and an id may be given many times. */
+const listBytesMax = 128 * 1024 * 1024;
+const errorListLong = errorReply(
+  `ERR the list would be more than ${listBytesMax} bytes; ask for fewer clients by ID`,
+);
 const errorNoClient = errorReply('ERR No such client');
 const errorClientId = errorReply('ERR Invalid client ID');
 const errorKillId = errorReply('ERR client-id should be greater than 0');
@@ -121,7 +127,9 @@ function list(call: Call): void {
   } else if (args.length !== 2) {
     syntaxError();
   }
-  call.reply(new VerbatimReply(bytesOf(shown.map((session) => line(call, session)).join(''))));
+  const lines = shown.map(memoized((session: Session) => line(call, session)));
+  if (lines.reduce((sum, { length }) => sum + length, 0) > listBytesMax) refuse(errorListLong);
+  call.reply(new VerbatimReply(bytesOf(lines.join(''))));
 }
 
 function reply(call: Call): void {

@@ -5,6 +5,7 @@
 
 import { byteString, bytesOf } from '../base/bytes.ts';
 import { matchesGlob, PATTERN_CHARS_MAX } from '../base/glob.ts';
+import { memoized } from '../base/memoized.ts';
 import { keepEncoded } from '../resp/encoder.ts';
 import { MapReply, NULL_ARRAY, type RespValue, SetReply, SimpleString } from '../resp/value.ts';
 import { isWord, refuse, syntaxError } from './arguments.ts';
@@ -206,10 +207,14 @@ function named(call: Call): readonly (Command | undefined)[] {
   return names.length === 0 ? table.commands : names.map((name) => table.findFull(byteString(name)));
 }
 
+/** A command may be named a million times. */
+const keptDocsOf = memoized(docsOf);
+const keptInfoOf = memoized(infoOf);
+
 function docs(call: Call): void {
   const known = named(call).filter((command) => command !== undefined);
   call.reply(
-    new MapReply(known.map((command): [RespValue, RespValue] => [command.fullName, docsOf(command)])),
+    new MapReply(known.map((command): [RespValue, RespValue] => [command.fullName, keptDocsOf(command)])),
   );
 }
 
@@ -282,7 +287,7 @@ export const COMMAND_HANDLERS: HandlerTable = {
   command: all,
   'command|count': (call) => call.reply(call.context.table.commands.length),
   'command|info': (call) =>
-    call.reply(named(call).map((command) => (command === undefined ? NULL_ARRAY : infoOf(command)))),
+    call.reply(named(call).map((command) => (command === undefined ? NULL_ARRAY : keptInfoOf(command)))),
   'command|docs': docs,
   'command|list': list,
   'command|getkeys': getkeys,

@@ -6,7 +6,7 @@ import type { ByteString } from '../base/bytes.ts';
 import { byteString, bytesOf, utf8Text } from '../base/bytes.ts';
 import type { UpdateReply } from '../node/api/api.ts';
 import { SimpleString } from '../resp/value.ts';
-import { type Row, rowExpireAt, rowKind } from '../rows/row.ts';
+import { rowExpireAt, rowKind } from '../rows/row.ts';
 import { type ExpireUnit, expireAtOf, refuse } from './arguments.ts';
 import type { Call, HandlerTable } from './command.ts';
 import { kindName } from './kinds.ts';
@@ -30,14 +30,16 @@ function del(call: Call): void {
 
 /** How many of the keys are there; a key named twice counts twice, as in Redis. */
 function exists(call: Call): void {
-  gather<Row | undefined>(
+  gather<boolean>(
     call,
     call.keys,
-    (key: ByteString, _, done) => call.data.read(key, call.requestOptions, done),
-    (rows) => {
-      const found = rows.filter((row) => row !== undefined).length;
+    // Rows are not kept: together they may be more than there is memory.
+    (key: ByteString, _, done) =>
+      call.data.read(key, call.requestOptions, (error, row) => done(error, row !== undefined)),
+    (areThere) => {
+      const found = areThere.filter((isThere) => isThere).length;
       call.context.statistics.keyspaceHits += found;
-      call.context.statistics.keyspaceMisses += rows.length - found;
+      call.context.statistics.keyspaceMisses += areThere.length - found;
       call.reply(found);
     },
   );

@@ -2,6 +2,7 @@
 
 import { byteString, bytesOf, utf8Text } from '../base/bytes.ts';
 import type { Histogram } from '../base/histogram.ts';
+import { memoized } from '../base/memoized.ts';
 import { durationWords } from '../base/words.ts';
 import { type ErrorReply, MapReply, OK, type RespValue, VerbatimReply } from '../resp/value.ts';
 import { keyInDatabase } from '../ring/databases.ts';
@@ -96,16 +97,18 @@ function histograms(call: Call): RespValue {
   const names = call.args.slice(2);
   const commands = names.length === 0 ? table.all : names.flatMap((name) => commandsOf(call, name));
   return new MapReply(
-    commands.flatMap(({ fullName, index }): readonly [RespValue, RespValue][] => {
-      const histogram = statistics.latenciesOf(index);
-      if (histogram === undefined) return [];
-      const calls = statistics.calls[index]!;
-      const shown = new MapReply([
-        ['calls', calls],
-        ['histogram_usec', new MapReply(cumulative(histogram, calls))],
-      ]);
-      return [[fullName, shown]];
-    }),
+    commands.flatMap(
+      memoized(({ fullName, index }: Command): readonly [RespValue, RespValue][] => {
+        const histogram = statistics.latenciesOf(index);
+        if (histogram === undefined) return [];
+        const calls = statistics.calls[index]!;
+        const shown = new MapReply([
+          ['calls', calls],
+          ['histogram_usec', new MapReply(cumulative(histogram, calls))],
+        ]);
+        return [[fullName, shown]];
+      }),
+    ),
   );
 }
 

@@ -20,12 +20,12 @@ const errorFewKeys = errorReply("ERR Number of keys can't be greater than number
 const errorLimit = errorReply("ERR LIMIT can't be negative");
 const noBytes = new Uint8Array(0);
 
-/** Members of some sets together. */
+/** Members of some sets together. One that is named many times is looked at once. */
 type Combine = (sets: readonly Collection[]) => readonly ByteString[];
 
 /** @param countMax it is enough to find so many */
 function intersection(sets: readonly Collection[], countMax = Infinity): ByteString[] {
-  const [smallest, ...others] = [...sets].sort((a, b) => a.size - b.size);
+  const [smallest, ...others] = [...new Set(sets)].sort((a, b) => a.size - b.size);
   const common: ByteString[] = [];
   for (const name of smallest!.names()) {
     if (common.length >= countMax) break;
@@ -35,10 +35,13 @@ function intersection(sets: readonly Collection[], countMax = Infinity): ByteStr
 }
 
 function union(sets: readonly Collection[]): readonly ByteString[] {
-  return [...new Set(sets.flatMap((set) => set.names()))];
+  const all = new Set<ByteString>();
+  for (const set of new Set(sets)) for (const name of set.names()) all.add(name);
+  return [...all];
 }
 
-function difference([first, ...others]: readonly Collection[]): readonly ByteString[] {
+function difference([first, ...rest]: readonly Collection[]): readonly ByteString[] {
+  const others = [...new Set(rest)];
   return first!.names().filter((name) => others.every((other) => other.get(name) === undefined));
 }
 

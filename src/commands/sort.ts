@@ -4,7 +4,7 @@
  */
 
 import { type ByteString, byteString, bytesOf, compareBytes } from '../base/bytes.ts';
-import type { CodedError } from '../base/errors.ts';
+import { CodedError } from '../base/errors.ts';
 import type { Program } from '../node/api/api.ts';
 import { parseDouble } from '../resp/number.ts';
 import { databasePrefix } from '../ring/databases.ts';
@@ -24,6 +24,14 @@ import { replaceAll } from './sets.ts';
 const errorNumber = errorReply("ERR One or more scores can't be converted into double");
 const errorBy = errorReply('ERR BY option of SORT denied due to insufficient ACL permissions.');
 const errorGet = errorReply('ERR GET option of SORT denied due to insufficient ACL permissions.');
+/** Each GET makes the reply longer by all elements, and all of it is in memory at once. */
+const valuesMax = 1_000_000;
+const errorManyValues = errorReply(
+  `ERR SORT with several GET may give ${valuesMax} values; ask for less with LIMIT`,
+);
+/** As of MGET. */
+const valuesBytesMax = 512 * 1024 * 1024;
+const tooMuch = `the values are more than ${valuesBytesMax} bytes together; ask for less at a time`;
 const noBytes = new Uint8Array(0);
 
 type Value = Uint8Array | undefined;
@@ -147,10 +155,15 @@ function lookUp(
       });
     }
   };
+  let bytes = 0;
   gather<Value>(
     call,
     wanted.map(({ pattern }) => pattern),
-    ask,
+    (pattern, at, done) =>
+      ask(pattern, at, (error, value) => {
+        bytes += value?.length ?? 0;
+        done(bytes > valuesBytesMax ? new CodedError('invalid', 'none', tooMuch) : error, value);
+      }),
     then,
   );
 }
@@ -196,6 +209,7 @@ function sort(call: Call): void {
     }
     const shown = elements.slice(offset, count < 0 ? undefined : offset + count);
     if (gets.length === 0) answer(call, options, shown);
+    else if (gets.length > 1 && gets.length * shown.length > valuesMax) call.reply(errorManyValues);
     else lookUp(call, gets, shown, (values) => answer(call, options, values));
   };
   call.data.readCollection(call.key, call.requestOptions, (error, collection) => {

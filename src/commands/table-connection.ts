@@ -173,7 +173,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
         syntax: '[normal_master_replica_pubsub=TYPE NORMAL|MASTER|REPLICA|PUBSUB] [id=ID client-id...]',
         order: 'barrier',
         differs:
-          'Fields that would be invented are left out (`fd`, `events`, sizes of buffers that do not exist).',
+          'Fields that would be invented are left out (`fd`, `events`, sizes of buffers that do not exist). A list of more than 128 MiB is refused.',
       },
       {
         name: 'reply',

@@ -7,7 +7,7 @@ import type { CommandSpec } from './command.ts';
 const complexity =
   'O(N+M*log(M)) where N is the number of elements and M the number of returned ones, and a read of each key that a pattern names';
 const differs =
-  'The keys that `BY` and `GET` name may lie in any slots, but for a transaction or script. `ALPHA` compares bytes, whatever the language. What is not sorted comes in its own order, sets in that of bytes.';
+  'The keys that `BY` and `GET` name may lie in any slots, but for a transaction or script. `ALPHA` compares bytes, whatever the language. What is not sorted comes in its own order, sets in that of bytes. With several `GET`, elements times patterns may be 1,000,000 at most. The values that `BY` or `GET` find may be 512 MiB together.';
 
 export const SORT_COMMANDS: readonly CommandSpec[] = [
   {
