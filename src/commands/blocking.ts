@@ -13,6 +13,7 @@ import { type DoubleReply, ErrorReply, NULL_ARRAY, type RespValue } from '../res
 import { slotOf } from '../ring/slots.ts';
 import { KIND_LIST, KIND_SORTED_SET, KIND_STREAM } from '../rows/names.ts';
 import { refuse } from './arguments.ts';
+import { expectFewKeys } from './collections.ts';
 import { Call, type CallRunner, type Handler, type HandlerTable } from './command.ts';
 import { storedKeysOf } from './keys-of.ts';
 import { mpopOf, popFirst, sideOf } from './lists.ts';
@@ -196,7 +197,9 @@ export function block(call: Call, { trials, keys, timeout, render, putBack }: Bl
  * @param firstAt where the keys of the call begin
  * @param rest what stands behind them
  */
-function popTrials({ args, keys }: Call, name: string, firstAt: number, rest: Trial): readonly Trial[] {
+function popTrials(call: Call, name: string, firstAt: number, rest: Trial): readonly Trial[] {
+  expectFewKeys(call);
+  const { args, keys } = call;
   const trials: Trial[] = [];
   for (let from = 0, to = 1; from < keys.length; to++) {
     if (to < keys.length && slotOf(keys[to]!) === slotOf(keys[from]!)) continue;

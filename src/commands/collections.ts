@@ -28,6 +28,21 @@ const errorCrossSlot = errorReply(
 const keysMax = 20_000;
 const errorManyKeys = errorReply(`ERR a command on collections may name ${keysMax} keys; nothing was done`);
 
+/** Ends a command that names too many keys. */
+export function expectFewKeys({ keys }: Call): void {
+  if (keys.length > keysMax) refuse(errorManyKeys);
+}
+
+const repeatsMax = 16;
+const errorRepeats = errorReply(`ERR this command may name a key ${repeatsMax} times; nothing was done`);
+
+/** The same, where a key is gone through each time that it is named: a short command could else keep its node for minutes. */
+export function expectFewRepeats({ keys }: Call): void {
+  if (keys.length <= repeatsMax) return;
+  for (const same of Map.groupBy(keys, (key) => key).values())
+    if (same.length > repeatsMax) refuse(errorRepeats);
+}
+
 /** Ends the command unless a key holds this kind of collection, or nothing. */
 export function expectKind({ kind }: Pick<Collection, 'kind'>, expected: number): void {
   if (kind !== 0 && kind !== expected) refuse(ERROR_WRONG_TYPE);
@@ -104,7 +119,7 @@ export function writingAny(run: CollectionRun): Handler {
       withCollections(call, false, (collections) => answer(call, collections, run));
       return;
     }
-    if (call.keys.length > keysMax) refuse(errorManyKeys);
+    expectFewKeys(call);
     if (!areOfOneSlot(call.keys)) refuse(errorCrossSlot);
     performTogether([call]);
   };
@@ -136,7 +151,7 @@ function withCollections(
   then: (collections: readonly Collection[]) => void,
 ): void {
   const { data, requestOptions, keys } = call;
-  if (keys.length > keysMax) refuse(errorManyKeys);
+  expectFewKeys(call);
   if (keys.length === 1) {
     const found: CollectionDone = (error, one) => {
       if (call.replied) return;
@@ -151,5 +166,10 @@ function withCollections(
     _: number,
     done: (error: CodedError | undefined, found: Collection) => void,
   ): void => data.readCollection(key, requestOptions, (error, found) => done(error, found!), mayBeClosed);
-  gather<Collection>(call, keys, ask, then);
+  // Each read may be a copy of the whole collection.
+  const distinct = [...new Set(keys)];
+  gather<Collection>(call, distinct, ask, (found) => {
+    const byKey = new Map(distinct.map((key, at) => [key, found[at]!]));
+    then(keys.map((key) => byKey.get(key)!));
+  });
 }

@@ -8,7 +8,7 @@ import type { RespValue } from '../resp/value.ts';
 import type { Collection } from '../rows/collection.ts';
 import { KIND_SET, KIND_SORTED_SET } from '../rows/names.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
-import { readingAny, writingAny } from './collections.ts';
+import { expectFewRepeats, readingAny, writingAny } from './collections.ts';
 import type { Call, Handler, HandlerTable } from './command.ts';
 import { errorReply } from './replies.ts';
 import { ERROR_WRONG_TYPE } from './requests.ts';
@@ -110,6 +110,7 @@ function combined(
 ): { readonly list: readonly Scored[]; readonly withScores: boolean } {
   const { args } = call;
   const keyCount = keyCountOf(call, at);
+  expectFewRepeats(call);
   checkKinds(sets);
   let weights: readonly number[] = [];
   let aggregate = aggregates.get('SUM')!;
@@ -144,6 +145,7 @@ function stored(combine: Combine): Handler {
 
 function zintercard(call: Call, sets: readonly Collection[]): RespValue {
   const keyCount = keyCountOf(call, 1);
+  expectFewRepeats(call);
   checkKinds(sets);
   const limit = cardinalityLimitOf(call.args, 2 + keyCount);
   const sources = sets.map((set) => ({ set, weight: 1 }));

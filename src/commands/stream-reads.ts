@@ -6,7 +6,7 @@
 import { byteString, bytesOf } from '../base/bytes.ts';
 import { ErrorReply, MapReply, type RespValue } from '../resp/value.ts';
 import { block, perform } from './blocking.ts';
-import { areOfOneSlot } from './collections.ts';
+import { areOfOneSlot, expectFewKeys, expectFewRepeats } from './collections.ts';
 import type { Call, Handler, HandlerTable } from './command.ts';
 import { ERROR_WRONG_TYPE, gather } from './requests.ts';
 import { READ_GROUP } from './stream-groups.ts';
@@ -88,6 +88,8 @@ function plainOf({ args }: Call, { count, noAck, groupAt, streamsAt, ids }: Read
 function waiting(plain: Handler): Handler {
   return (call) => {
     const options = readOptionsOf(call);
+    expectFewKeys(call);
+    expectFewRepeats(call);
     const { timeoutMs, groupAt, ids } = options;
     if (timeoutMs === undefined) {
       plain(call);

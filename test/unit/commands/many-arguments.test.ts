@@ -7,14 +7,14 @@ import { changeIn, emptySet } from '../../../src/causality/version-set.ts';
 import { encodeReplies } from '../../../src/commands/transaction-codec.ts';
 import { outcomeOfAll } from '../../../src/node/requests/round-path.ts';
 import { TrackedKeys } from '../../../src/node/tracking/tracked-keys.ts';
-import { fakeServer, showReply } from '../../support/fake-facts.ts';
+import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 
 const many = Array.from({ length: 200_000 }, (_, at) => `{k}${at}`);
 
 function asker() {
   const { client } = fakeServer(new FakeNode());
-  return (words: readonly string[]): string => showReply(client.send(words).reply);
+  return (words: readonly string[]): string => client.askArgs(words);
 }
 
 it('a command on collections names 20,000 keys at most', () => {
@@ -23,6 +23,19 @@ it('a command on collections names 20,000 keys at most', () => {
   assert.equal(ask(['SUNION', ...many.slice(0, 20_000)]), '*1|$1|a|');
   for (const start of [['SUNION'], ['SINTERSTORE', '{k}all'], ['ZUNION', String(many.length)]])
     assert.match(ask([...start, ...many]), /^-ERR a command on collections may name 20000 keys/);
+});
+
+it('what goes through a key each time that it is named takes it 16 times', () => {
+  const ask = asker();
+  ask(['ZADD', 'z', '1', 'a']);
+  const times = (count: number, word: string): string[] => new Array(count).fill(word);
+  assert.equal(ask(['ZUNION', '16', ...times(16, 'z'), 'WITHSCORES']), '*2|$1|a|$2|16|');
+  for (const words of [
+    ['ZUNION', '17', ...times(17, 'z')],
+    ['XREAD', 'STREAMS', ...times(17, 's'), ...times(17, '0')],
+  ])
+    assert.match(ask(words), /^-ERR this command may name a key 16 times/);
+  assert.match(ask(['BLPOP', ...many.map((key) => key.slice(3)), '0']), /may name 20000 keys/);
 });
 
 it('BITOP takes 200,000 keys', () => {
