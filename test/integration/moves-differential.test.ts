@@ -104,7 +104,7 @@ class Slot {
     const long = Array.from({ length: 30 }, () => `${prng.below(60)}`.padEnd(300, '.'));
     const id = `${Math.floor(this.#streamTurn / 20)}-*`;
     return prng.pick([
-      [['HSET', '{t}h1', ...long.flatMap((name) => [name, `${prng.below(100)}`])]],
+      [['HSET', '{t}h1', ...long.flatMap((name) => [name.padEnd(1200, '.'), `${prng.below(100)}`])]],
       [['SADD', '{t}s1', ...long]],
       [['ZADD', '{t}z1', ...long.flatMap((name) => [`${prng.below(5)}`, name])]],
       [[prng.pick(['LPUSH', 'RPUSH']), '{t}b', ...long]],
@@ -191,9 +191,10 @@ async function play(seed: number, test: TestContext): Promise<void> {
       for (const key of new Set([...theirs!.keys(), ...ours[at]!.keys()]))
         assert.deepEqual(ours[at]!.get(key), theirs!.get(key), `${when}: ${key} at ${id}`);
     }
-    const sizes = [...theirs!.values()].map(
-      ([type, held]) => `${held!.length > 1.5 * PART_LIMITS.headBytes ? 'large' : 'small'} ${type!.slice(1)}`,
-    );
+    const sizes = [...theirs!.values()].map(([type, held]) => {
+      const headBytes = type === '+hash' ? PART_LIMITS.objectBytes! : PART_LIMITS.headBytes;
+      return `${held!.length > 1.5 * headBytes ? 'large' : 'small'} ${type!.slice(1)}`;
+    });
     for (const type of ['hash', 'set', 'zset', 'list', 'stream'])
       for (const size of ['small', 'large'])
         assert.ok(sizes.includes(`${size} ${type}`), `${when}: there is no ${size} ${type}`);

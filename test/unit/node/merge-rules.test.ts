@@ -8,6 +8,7 @@ import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import type { PolicyPreset } from '../../../src/coordinator/policy.ts';
 import { isHeadKey, rowKeyOf } from '../../../src/rows/key.ts';
+import { PART_LIMITS } from '../../../src/rows/parts.ts';
 import { fakeServer, showReply } from '../../support/fake-facts.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
@@ -353,6 +354,9 @@ const ofStrings: readonly Rule[] = [
   },
 ];
 
+/** Hashes go to parts at the same size as the other kinds. */
+const limits = { parts: { ...PART_LIMITS, objectBytes: PART_LIMITS.headBytes } };
+
 /** How many bytes an element has that is written as one small letter, and whether three of them lie in parts. */
 const sizes = {
   small: { bytes: 1, partsBefore: false },
@@ -372,7 +376,7 @@ const policies: readonly PolicyPreset[] = ['PA/EC', 'PA/EL'];
 
 function play(rule: Rule, size: Size, policy: PolicyPreset, isOneLater: boolean): void {
   const where = `${policy}, ${isOneLater ? 'the first' : 'the other'} side later`;
-  const cluster = new PumpedCluster({ nodes: 4, replicas: 3, policy, updates: OPERATIONS });
+  const cluster = new PumpedCluster({ nodes: 4, replicas: 3, policy, updates: OPERATIONS, limits });
   const key = cluster.keyOf('n1', 'n2', 'n3');
   const clients = new Map(cluster.ids.map((id) => [id, fakeServer(cluster.node(id)).client]));
   const pass = (ms: number): void => cluster.advance(ms, 100);
