@@ -337,7 +337,9 @@ describe('random commands get the replies of redis-server', { skip }, () => {
       const docs = ['COMMAND', 'DOCS', fullName];
       const theirArguments = shapeOf((await redis.ask(docs)) as MapReply);
       if (newer.has(fullName) || show(theirs) === 'null') continue;
-      same(fullName, showInfo(ours!), showInfo(theirs));
+      // Since Redis 7.2 scripts may call the pops that wait.
+      const isPop = /^b[lrz]/.test(fullName);
+      same(fullName, showInfo(ours!), isPop ? showInfo(theirs).replace(' +noscript', '') : showInfo(theirs));
       same(`tips of ${fullName}`, tipsOf(ours!), tipsOf(theirs));
       if (wholeAnywhere.has(fullName)) assert.doesNotMatch(show(ours!), /request_policy/);
       if (!rewritten.has(fullName)) {
