@@ -15,7 +15,7 @@ import type { ByteString } from '../base/bytes.ts';
 import { byteString, utf8Bytes, utf8Text } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { Slab } from '../base/slab.ts';
-import type { KeysApi, NodeApi, RequestOptions } from '../node/api/api.ts';
+import { KEY_BYTES_MAX, type KeysApi, type NodeApi, type RequestOptions } from '../node/api/api.ts';
 import { ErrorReply, type RespValue, SimpleString } from '../resp/value.ts';
 import { databaseOf, databasePrefix } from '../ring/databases.ts';
 import { slotOf } from '../ring/slots.ts';
@@ -33,7 +33,7 @@ import {
 import { CommandTable } from './command-table.ts';
 import type { ServerFacts } from './facts.ts';
 import { HANDLERS, INSTANTS } from './handlers.ts';
-import { databaseNamed, KEY_BYTES_MAX, keysOf, refusalOfKey, storedKeysOf } from './keys-of.ts';
+import { databaseNamed, keysOf, refusalOfKey, storedKeysOf } from './keys-of.ts';
 import type { Footprint } from './lane.ts';
 import { isPermitted, refusalByRights } from './permission.ts';
 import { PolicyPrefix, prefixArgumentsMin } from './policy-prefix.ts';

@@ -3,15 +3,13 @@
  */
 
 import { type ByteString, byteString } from '../base/bytes.ts';
+import { KEY_BYTES_MAX } from '../node/api/api.ts';
 import { parseSafeInteger } from '../resp/number.ts';
 import type { ErrorReply } from '../resp/value.ts';
 import { DATABASE_COUNT, databaseOf, databasePrefix } from '../ring/databases.ts';
 import { clampedIntegerOf, isWord } from './arguments.ts';
 import type { Command } from './command.ts';
 import { errorReply } from './replies.ts';
-
-/** The longest key, bytes: what fits in the messages between nodes. */
-export const KEY_BYTES_MAX = 32_000;
 
 const noKeys: readonly ByteString[] = [];
 const errorReserved = errorReply(

@@ -4,7 +4,7 @@
  */
 
 import type { ByteString } from '../base/bytes.ts';
-import type { CodedError } from '../base/errors.ts';
+import { CodedError } from '../base/errors.ts';
 import type { CollectionDone, RequestOptions, UpdateReply } from '../node/api/api.ts';
 import { UpdateError } from '../node/api/api.ts';
 import { ErrorReply, OK, type RespValue } from '../resp/value.ts';
@@ -185,6 +185,26 @@ export function gather<T>(
     else if (ended === keys.length) then(results);
   };
   begin();
+}
+
+/** All values are in memory before the first is sent: far more than a client may be sent at once. */
+const valuesBytesMax = 512 * 1024 * 1024;
+const tooMuch = `the values are more than ${valuesBytesMax} bytes together; ask for less at a time`;
+
+/** As `gather`, of values or rows: too many bytes of them are an error. */
+export function gatherValues<T extends Uint8Array | undefined>(
+  call: Call,
+  keys: readonly ByteString[],
+  ask: Parameters<typeof gather<T>>[2],
+  then: (results: readonly T[]) => void,
+): void {
+  let bytes = 0;
+  const counting: typeof ask = (key, index, done) =>
+    ask(key, index, (error, value) => {
+      bytes += value?.length ?? 0;
+      done(bytes > valuesBytesMax ? new CodedError('invalid', 'none', tooMuch) : error, value);
+    });
+  gather(call, keys, counting, then);
 }
 
 /**

@@ -4,7 +4,7 @@
  */
 
 import { type ByteString, byteString, bytesOf, compareBytes } from '../base/bytes.ts';
-import { CodedError } from '../base/errors.ts';
+import type { CodedError } from '../base/errors.ts';
 import type { Program } from '../node/api/api.ts';
 import { parseDouble } from '../resp/number.ts';
 import { databasePrefix } from '../ring/databases.ts';
@@ -17,7 +17,7 @@ import { refusalOfKey } from './keys-of.ts';
 import { push } from './lists.ts';
 import { mayReadAll } from './permission.ts';
 import { errorReply } from './replies.ts';
-import { ERROR_WRONG_TYPE, gather, updateKey } from './requests.ts';
+import { ERROR_WRONG_TYPE, gatherValues, updateKey } from './requests.ts';
 import { scoredBetween } from './score-order.ts';
 import { replaceAll } from './sets.ts';
 
@@ -29,9 +29,6 @@ const valuesMax = 1_000_000;
 const errorManyValues = errorReply(
   `ERR SORT with several GET may give ${valuesMax} values; ask for less with LIMIT`,
 );
-/** As of MGET. */
-const valuesBytesMax = 512 * 1024 * 1024;
-const tooMuch = `the values are more than ${valuesBytesMax} bytes together; ask for less at a time`;
 const noBytes = new Uint8Array(0);
 
 type Value = Uint8Array | undefined;
@@ -155,15 +152,10 @@ function lookUp(
       });
     }
   };
-  let bytes = 0;
-  gather<Value>(
+  gatherValues<Value>(
     call,
     wanted.map(({ pattern }) => pattern),
-    (pattern, at, done) =>
-      ask(pattern, at, (error, value) => {
-        bytes += value?.length ?? 0;
-        done(bytes > valuesBytesMax ? new CodedError('invalid', 'none', tooMuch) : error, value);
-      }),
+    ask,
     then,
   );
 }

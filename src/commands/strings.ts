@@ -5,7 +5,6 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import { byteString, bytesOf } from '../base/bytes.ts';
-import { CodedError } from '../base/errors.ts';
 import type { RequestOptions } from '../node/api/api.ts';
 import { parseInteger } from '../resp/number.ts';
 import { OK, type RespValue } from '../resp/value.ts';
@@ -23,6 +22,7 @@ import type { Call, CommandContext, HandlerTable } from './command.ts';
 import { CommandError, ERROR_NOT_INTEGER, errorReply } from './replies.ts';
 import {
   gather,
+  gatherValues,
   okOrNull,
   oneOrZero,
   readString,
@@ -178,21 +178,12 @@ function getexArgs(call: Call, time: Uint8Array, unit: ExpireUnit): Uint8Array[]
   }
 }
 
-/** All values of MGET are in memory before the first is sent: far more than a client may be sent at once. */
-const mgetBytesMax = 512 * 1024 * 1024;
-const tooMuch = `the values are more than ${mgetBytesMax} bytes together; ask for less at a time`;
-
 function mget(call: Call): void {
   const { statistics } = call.context;
-  let bytes = 0;
-  gather<Row | undefined>(
+  gatherValues<Row | undefined>(
     call,
     call.keys,
-    (key, _, done) =>
-      call.data.read(key, call.requestOptions, (error, row) => {
-        bytes += row?.length ?? 0;
-        done(bytes > mgetBytesMax ? new CodedError('invalid', 'none', tooMuch) : error, row);
-      }),
+    (key, _, done) => call.data.read(key, call.requestOptions, done),
     (rows) => {
       for (const row of rows) {
         if (row === undefined) statistics.keyspaceMisses++;

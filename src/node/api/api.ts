@@ -4,7 +4,7 @@
  * before the call returns (a read answered from local memory), at the latest a little after the
  * request's deadline.
  *
- * Keys are byte strings (`src/base/bytes.ts`), at most 32,000 bytes. Errors are `CodedError`s whose
+ * Keys are byte strings (`src/base/bytes.ts`), at most `KEY_BYTES_MAX`. Errors are `CodedError`s whose
  * `outcome` says what became of the data.
  */
 
@@ -27,6 +27,9 @@ import type { NodeStatus } from './status.ts';
 import type { TrackingApi } from './tracking.ts';
 
 export type { TopologyRequest } from '../../topology/request.ts';
+
+/** A row key on the wire has a u16 length; escaping may double a key's zero bytes. */
+export const KEY_BYTES_MAX = 32_000;
 
 /** What a request may override. */
 export interface RequestOptions {

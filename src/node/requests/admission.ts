@@ -8,13 +8,10 @@ import type { Plan } from '../../coordinator/plan.ts';
 import { reachableNodes } from '../../coordinator/plan.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { quorumOf } from '../../coordinator/policy.ts';
-import type { RequestOptions } from '../api/api.ts';
+import { KEY_BYTES_MAX, type RequestOptions } from '../api/api.ts';
 import type { NodeContext } from '../shared/context.ts';
 import type { Policies } from './policies.ts';
 import type { Rounds } from './rounds.ts';
-
-/** A row key on the wire has a u16 length; escaping may double a key's zero bytes. */
-const keyBytesMax = 32_000;
 
 export class Admission {
   readonly #context: NodeContext;
@@ -85,11 +82,11 @@ export class Admission {
         `${context.limits.requestsMax} requests are under way at this node; nothing was done`,
       );
     }
-    if (key.length > keyBytesMax) {
+    if (key.length > KEY_BYTES_MAX) {
       return new CodedError(
         'pair-too-large',
         outcome,
-        `the key is ${key.length} bytes and the limit is ${keyBytesMax}; nothing was done`,
+        `the key is ${key.length} bytes and the limit is ${KEY_BYTES_MAX}; nothing was done`,
       );
     }
     return undefined;
