@@ -1,13 +1,22 @@
 /**
- * Installs the programs that the integration tests and the benchmark compare with, where this machine
- * can: Debian's redis-server (with redis-cli and redis-benchmark), python3-redis, python3-celery, Chromium, zsh and fish, and Django
- * from conda-forge, since Debian's is older than its cache for Redis.
+ * Installs the third-party programs that the tests and benchmarks use, and exits with 1 if one is still missing.
  *
- * The tests go on without them, and say which of them were skipped.
+ * - Into a cache outside the checkout (`TOOLS_CACHE`), without root: Redis in the version that Dure announces, Helm and
+ *   Django from conda-forge (needs micromamba), and promtool from Debian's package.
+ * - With apt-get, as root: redis-cli, redis-benchmark, python3-redis, python3-celery, Chromium, zsh and fish.
  */
 
 import { spawnSync } from 'node:child_process';
-import { PYTHON_PACKAGES, pythonWithDjango } from '../test/support/tools.ts';
+import { copyFileSync, globSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import {
+  findReference,
+  PYTHON_PACKAGES,
+  pythonWithDjango,
+  REDIS_SERIES,
+  TOOLS_CACHE,
+} from '../test/support/tools.ts';
 
 interface Tool {
   readonly what: string;
@@ -17,13 +26,12 @@ interface Tool {
 
 const tools: readonly Tool[] = [
   {
-    what: 'redis-server, redis-cli, redis-benchmark',
+    what: 'redis-cli, redis-benchmark',
     check: [
-      ['redis-server', '--version'],
       ['redis-cli', '--version'],
       ['redis-benchmark', '--version'],
     ],
-    packageName: 'redis-server',
+    packageName: 'redis-tools',
   },
   {
     what: 'python3-redis',
@@ -48,40 +56,95 @@ function works([program, ...words]: readonly string[]): boolean {
   return spawnSync(program!, words, { stdio: 'ignore' }).status === 0;
 }
 
+function run([program, ...words]: readonly string[], cwd?: string): boolean {
+  const env = { ...process.env, DEBIAN_FRONTEND: 'noninteractive' };
+  return spawnSync(program!, words, { stdio: 'inherit', env, cwd }).status === 0;
+}
+
+const canUseApt = process.getuid?.() === 0 && works(['apt-get', '--version']);
+let isAptUpdated = false;
+
+function updateApt(): void {
+  if (canUseApt && !isAptUpdated) isAptUpdated = run(['apt-get', 'update']);
+}
+
+function installFromCondaForge(prefix: string, packages: readonly string[]): void {
+  // An interrupted installation leaves a directory that micromamba refuses to use.
+  rmSync(prefix, { recursive: true, force: true });
+  const where = ['--prefix', prefix, '--override-channels', '--channel', 'conda-forge'];
+  run(['micromamba', 'create', '--yes', '--quiet', ...where, ...packages]);
+}
+
+/** conda-forge has no promtool. Debian's package is unpacked, because installing it would start a Prometheus server. */
+function unpackPromtool(): void {
+  updateApt();
+  const scratch = mkdtempSync(join(tmpdir(), 'dure-promtool-'));
+  try {
+    // Debian 13 has a package of its own for promtool; in Debian 12 it is part of prometheus.
+    const name = works(['apt-cache', 'show', 'promtool']) ? 'promtool' : 'prometheus';
+    if (!run(['apt-get', 'download', name], scratch)) return;
+    if (!run(['dpkg-deb', '--extract', ...globSync('*.deb', { cwd: scratch }), '.'], scratch)) return;
+    const bin = join(TOOLS_CACHE, 'promtool', 'bin');
+    mkdirSync(bin, { recursive: true });
+    copyFileSync(join(scratch, 'usr', 'bin', 'promtool'), join(bin, 'promtool'));
+  } finally {
+    rmSync(scratch, { recursive: true, force: true });
+  }
+}
+
+interface CachedTool {
+  readonly what: string;
+  readonly isInstalled: () => boolean;
+  readonly install: () => void;
+  readonly advice: string;
+}
+
 /** Packages of Python source alone, for the Python that is there: Django 5.2 runs on Python 3.10 and later. */
 const pythonPackages = ['django=5.2', 'asgiref', 'sqlparse', 'redis-py', 'async-timeout'];
+const condaAdvice = 'Put it on the PATH, or install micromamba and run this script again.';
 
-function ensureDjango(): void {
-  if (pythonWithDjango() !== undefined) return;
-  const where = ['--prefix', PYTHON_PACKAGES, '--channel', 'conda-forge'];
-  if (works(['micromamba', '--version'])) {
-    const words = ['create', '--yes', '--quiet', '--no-deps', ...where, ...pythonPackages];
-    spawnSync('micromamba', words, { stdio: 'inherit' });
-  }
-  if (pythonWithDjango() !== undefined) return;
-  console.error(
-    'missing: Django 4 or later with redis-py. Install both for python3, or micromamba, which gets them here.',
-  );
+const cachedTools: readonly CachedTool[] = [
+  {
+    what: `redis-server ${REDIS_SERIES}`,
+    isInstalled: () => findReference('redis-server') !== undefined,
+    install: () => installFromCondaForge(join(TOOLS_CACHE, 'redis-server'), [`redis-server=${REDIS_SERIES}`]),
+    advice: condaAdvice,
+  },
+  {
+    what: 'helm',
+    isInstalled: () => findReference('helm') !== undefined,
+    install: () => installFromCondaForge(join(TOOLS_CACHE, 'helm'), ['kubernetes-helm=3']),
+    advice: condaAdvice,
+  },
+  {
+    what: 'promtool',
+    isInstalled: () => findReference('promtool') !== undefined,
+    install: unpackPromtool,
+    advice: 'It comes with Prometheus. Put it on the PATH.',
+  },
+  {
+    what: 'Django 4 or later with redis-py',
+    isInstalled: () => pythonWithDjango() !== undefined,
+    install: () => installFromCondaForge(PYTHON_PACKAGES, ['--no-deps', ...pythonPackages]),
+    advice: 'Install both for python3, or install micromamba and run this script again.',
+  },
+];
+
+function reportMissing(what: string, advice: string): void {
+  console.error(`missing: ${what}. ${advice}`);
   process.exitCode = 1;
 }
 
 const missing = tools.filter((tool) => !tool.check.every(works));
-if (missing.length === 0) {
-  console.log('all tools are there');
-} else {
-  const packages = missing.map((tool) => tool.packageName);
-  const command = `apt-get install -y ${packages.join(' ')}`;
-  const isRoot = process.getuid?.() === 0;
-  if (isRoot && works(['apt-get', '--version'])) {
-    const options = { stdio: 'inherit', env: { ...process.env, DEBIAN_FRONTEND: 'noninteractive' } } as const;
-    spawnSync('apt-get', ['update'], options);
-    spawnSync('apt-get', ['install', '-y', '--no-install-recommends', ...packages], options);
-  }
-  const still = missing.filter((tool) => !tool.check.every(works));
-  for (const tool of still) console.error(`missing: ${tool.what}`);
-  if (still.length > 0) {
-    console.error(`Install it with your package manager; on Debian and Ubuntu, as root: ${command}`);
-    process.exitCode = 1;
-  }
+if (missing.length > 0 && canUseApt) {
+  updateApt();
+  run(['apt-get', 'install', '-y', '--no-install-recommends', ...missing.map((tool) => tool.packageName)]);
 }
-ensureDjango();
+for (const tool of missing.filter(({ check }) => !check.every(works)))
+  reportMissing(tool.what, `On Debian and Ubuntu, run as root: apt-get install -y ${tool.packageName}`);
+
+for (const tool of cachedTools.filter(({ isInstalled }) => !isInstalled())) {
+  tool.install();
+  if (!tool.isInstalled()) reportMissing(tool.what, tool.advice);
+}
+if (process.exitCode === undefined) console.log('all tools are installed');

@@ -2,15 +2,17 @@
  * `npm test`: what a change must pass, in one command: lint, types, layers, unit tests, integration tests with real
  * processes, and simulated runs. It is made to end within eight minutes on two cores, so what takes longer is left to
  *
- *   npm test all       everything there is, which CI runs; it installs the programs that some tests compare with
- *   npm test FILE…     these test files and nothing else
+ *   npm test all        everything there is, which CI runs; it installs the third-party programs that some tests need,
+ *                       and fails if one is missing, where plain `npm test` only lists the skipped tests
+ *   npm test FILE…      these test files and nothing else
+ *   npm test all FILE…  the same, but a test that is skipped for a missing program fails
  *
  * All that is random in tests follows from one seed, `DURE_TEST_SEED` (test/support/seed.ts). Each step is a process of
  * its own with a line about how it went; every step runs, whatever the ones before it said. A step that cannot run has
  * failed. The last line says `N passed, N failed`.
  */
 
-import { spawn, spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { dirname, join, resolve, sep } from 'node:path';
@@ -19,13 +21,11 @@ import { pathToFileURL } from 'node:url';
 const startedAt = performance.now();
 /** A word and no flag: npm would take a flag for one of its own. */
 const isAll = process.argv[2] === 'all';
-const chosen = isAll ? [] : process.argv.slice(2);
+const chosen = process.argv.slice(isAll ? 3 : 2);
 /** All steps together, milliseconds: a test run that hangs is a failure like any other. A busy machine takes its time. */
 const deadlineMs = (isAll ? 80 : 40) * 60_000;
 /** One test; to end what hangs, too. */
 const testMaxMs = 15 * 60_000;
-/** To install programs, where a mirror does not answer. */
-const toolsMaxMs = 5 * 60_000;
 const seed = process.env.DURE_TEST_SEED ?? '1';
 const scratch = mkdtempSync(join(tmpdir(), 'dure-npm-test-'));
 
@@ -37,6 +37,8 @@ interface Step {
   readonly argv: readonly string[];
   /** Where `node --test` writes its second report, to be counted. */
   readonly report?: string;
+  /** A time limit of its own, milliseconds. */
+  readonly maxMs?: number;
 }
 
 interface Tally {
@@ -124,6 +126,9 @@ function stepsOf(all: readonly string[]): Step[] {
   const others = integration.filter((file) => !alone.includes(file));
   const single = integration.filter((file) => alone.includes(file));
   return [
+    ...(isAll
+      ? [{ name: 'third-party programs', argv: [node, 'scripts/ensure-tools.ts'], maxMs: 10 * 60_000 }]
+      : []),
     { name: 'lint', argv: [bin('biome'), 'check', '--error-on-warnings', '.'] },
     { name: 'types', argv: [bin('tsc'), '--noEmit'] },
     { name: 'types of the page', argv: [bin('tsc'), '--noEmit', '-p', 'tsconfig.page.json'] },
@@ -147,10 +152,10 @@ function run(step: Step): Promise<boolean> {
   return new Promise((done) => {
     // A group of its own, so that what it started ends with it.
     const child = spawn(step.argv[0]!, step.argv.slice(1), { stdio: 'inherit', detached: true, env });
-    const left = deadlineMs - (performance.now() - startedAt);
+    const left = step.maxMs ?? deadlineMs - (performance.now() - startedAt);
     const timer = setTimeout(
       () => {
-        console.log(`${step.name}: not done when the time for all tests was up`);
+        console.log(`${step.name}: not done when its time was up`);
         endGroup(child.pid);
       },
       Math.max(1000, left),
@@ -187,6 +192,9 @@ function endGroup(pid: number | undefined): void {
   }
 }
 
+/** Matches the reason of a test that was skipped for a missing program, and not for a limit of this machine. */
+const missingProgram = /not installed|no redis-py|no npm/i;
+
 /** Counts a report of `node --test`: its tests, not its suites. */
 function count(report: string, good: boolean, tally: Tally): string {
   let text = '';
@@ -201,17 +209,17 @@ function count(report: string, good: boolean, tally: Tally): string {
   // A step that failed without a failed test (a crash, a missing file) still counts.
   if (!good && failed === 0) failed = 1;
   if (good && passed === 0) failed = 1;
+  for (const [, name, reason] of text.matchAll(/^\s*ok \d+ - (.*) # SKIP(.*)$/gm)) {
+    const isFailure = isAll && missingProgram.test(reason!);
+    if (isFailure) failed += 1;
+    tally.skipped.push(`${name}:${reason}${isFailure ? ' (counted as FAILED)' : ''}`);
+  }
   tally.passed += passed;
   tally.failed += failed;
-  for (const match of text.matchAll(/^\s*ok \d+ - (.*) # SKIP(.*)$/gm))
-    tally.skipped.push(`${match[1]}:${match[2]}`);
   return `${passed} passed, ${failed} failed`;
 }
 
 const seconds = (from: number): string => `${((performance.now() - from) / 1000).toFixed(1)} s`;
-
-// Where that cannot be done, the tests that need them are named as skipped.
-if (isAll) spawnSync(node, ['scripts/ensure-tools.ts'], { stdio: 'inherit', timeout: toolsMaxMs });
 
 const tally: Tally = { passed: 0, failed: 0, skipped: [] };
 const lines: string[] = [];

@@ -1,10 +1,14 @@
-/** A `redis-server` on loopback to compare with, in a directory of its own that goes with it. */
+/**
+ * A `redis-server` on loopback to compare with, in a directory of its own that goes with it. It has the version that Dure
+ * announces, unless `DURE_TEST_REDIS_SERVER` names another program.
+ */
 
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { freePortBase } from './ports.ts';
 import { Started } from './process.ts';
+import { reference } from './tools.ts';
 
 export class RedisServer {
   readonly port: number;
@@ -24,8 +28,8 @@ export class RedisServer {
     const place = ['--port', String(port), '--bind', '127.0.0.1', '--dir', directory];
     const isNode = flags.includes('--cluster-enabled');
     const bus = isNode ? ['--cluster-port', String(port + 1)] : [];
-    const process = new Started([
-      'redis-server',
+    const started = new Started([
+      process.env.DURE_TEST_REDIS_SERVER ?? reference('redis-server'),
       ...place,
       ...bus,
       '--save',
@@ -34,9 +38,9 @@ export class RedisServer {
       'no',
       ...flags,
     ]);
-    const server = new RedisServer(port, process, directory);
+    const server = new RedisServer(port, started, directory);
     try {
-      await process.says(/Ready to accept connections/);
+      await started.says(/Ready to accept connections/);
     } catch (error) {
       await server.end();
       throw error;

@@ -1,27 +1,75 @@
 /**
- * Programs that are not ours. Where one is missing its tests are skipped, and say so: `npm run test`
- * counts them in its last lines, and `node scripts/ensure-tools.ts` installs what can be installed.
+ * Finds the third-party programs that tests use. `node scripts/ensure-tools.ts` installs them. If one is missing, its tests
+ * are skipped with a reason that says "not installed": `npm test` lists those tests, and `npm test all` fails.
  */
 
 import { spawnSync } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
+import { homedir } from 'node:os';
+import { join } from 'node:path';
+import { REDIS_VERSION } from '../../src/commands/versions.ts';
+
+/** Where `scripts/ensure-tools.ts` installs programs. It is outside the checkout, so it survives `npm ci` and clones share it. */
+export const TOOLS_CACHE: string =
+  process.env.DURE_TEST_TOOLS ?? join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'dure-tests');
 
 /** Where `scripts/ensure-tools.ts` puts Python packages. */
-export const PYTHON_PACKAGES: string = fileURLToPath(
-  new URL('../../node_modules/.cache/python', import.meta.url),
-);
+export const PYTHON_PACKAGES: string = join(TOOLS_CACHE, 'python');
+
+/** The major and minor version that Dure announces to clients. Other versions of Redis reply differently. */
+export const REDIS_SERIES: string = REDIS_VERSION.split('.').slice(0, 2).join('.');
+
+/** The programs whose output the tests take as correct. */
+export type Reference = 'redis-server' | 'helm' | 'promtool';
+
+/** How to recognise a suitable version of each. */
+const references = {
+  'redis-server': {
+    title: `redis-server ${REDIS_SERIES}`,
+    args: ['--version'],
+    prints: `Redis server v=${REDIS_SERIES}.`,
+  },
+  helm: { title: 'helm', args: ['version'], prints: 'Version:' },
+  promtool: { title: 'promtool', args: ['--version'], prints: 'promtool, version' },
+} as const;
+
+const referencePaths = new Map<Reference, string | undefined>();
+
+/** Looks for a suitable version of a reference program, first in the cache and then on the PATH. */
+export function findReference(name: Reference): string | undefined {
+  const { args, prints } = references[name];
+  return [join(TOOLS_CACHE, name, 'bin', name), name].find((program) => {
+    const { status, stdout, stderr } = spawnSync(program, args, { encoding: 'utf8', timeout: 60_000 });
+    return status === 0 && (stdout + stderr).includes(prints);
+  });
+}
+
+function rememberedReference(name: Reference): string | undefined {
+  if (!referencePaths.has(name)) referencePaths.set(name, findReference(name));
+  return referencePaths.get(name);
+}
+
+/** The program to run for a reference. @throws if it is missing: guard the test with `skipWithout`. */
+export function reference(name: Reference): string {
+  const program = rememberedReference(name);
+  if (program === undefined) throw new Error(notInstalled(references[name].title));
+  return program;
+}
+
+function notInstalled(title: string): string {
+  return `${title} is not installed (node scripts/ensure-tools.ts)`;
+}
 
 function works(argv: readonly string[], env: Readonly<Record<string, string>> = {}): boolean {
-  const options = { stdio: 'ignore', timeout: 10_000, env: { ...process.env, ...env } } as const;
+  const options = { stdio: 'ignore', timeout: 60_000, env: { ...process.env, ...env } } as const;
   const { status } = spawnSync(argv[0]!, argv.slice(1), options);
   return status === 0;
 }
 
-/** What to give `it` as `skip`: false when the program is there, else why not. */
-export function skipWithout(program: 'redis-cli' | 'redis-benchmark' | 'redis-server'): string | false {
-  return works([program, '--version'])
-    ? false
-    : `SKIPPED: ${program} is not installed (node scripts/ensure-tools.ts)`;
+/** The `skip` option of a test that needs `program`: false if it is installed, otherwise the reason. */
+export function skipWithout(program: Reference | 'redis-cli' | 'redis-benchmark'): string | false {
+  if (program === 'redis-cli' || program === 'redis-benchmark')
+    return !works([program, '--version']) && `SKIPPED: ${notInstalled(program)}`;
+  return rememberedReference(program) === undefined && `SKIPPED: ${notInstalled(references[program].title)}`;
 }
 
 /** The browser of the tests of the page, or undefined. */

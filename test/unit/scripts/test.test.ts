@@ -2,13 +2,19 @@
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'node:test';
 
-function npmTest(env: Record<string, string> = {}): { code: number | null; out: string; drew: string } {
+function npmTest(
+  env: Record<string, string> = {},
+  args = ['test/fixtures/seed/draws.ts'],
+): { code: number | null; out: string; drew: string } {
   const all: NodeJS.ProcessEnv = { ...process.env, DURE_TEST_SEED: '1', ...env };
   // A run of its own, and not one of the tests of this run.
   delete all.NODE_TEST_CONTEXT;
-  const argv = ['scripts/test.ts', 'test/fixtures/seed/draws.ts'];
+  const argv = ['scripts/test.ts', ...args];
   const { status, stdout } = spawnSync(process.execPath, argv, { env: all, encoding: 'utf8' });
   return { code: status, out: stdout, drew: /drew ([\d,]+)/.exec(stdout)?.[1] ?? '' };
 }
@@ -25,4 +31,29 @@ test('the same seed draws the same, another draws another; a failure is counted'
   assert.notEqual(other.drew, '');
   assert.equal(other.code, 1);
   assert.match(other.out, /seed -7 [\s\S]*\n0 passed, 1 failed\n$/);
+});
+
+test('a Redis of another version counts as missing: `npm test` names the skipped test, `npm test all` fails', (context) => {
+  const directory = mkdtempSync(join(tmpdir(), 'dure-tools-'));
+  context.after(() => rmSync(directory, { recursive: true, force: true }));
+  const install = (version: string): void =>
+    writeFileSync(join(directory, 'redis-server'), `#!/bin/sh\necho Redis server v=${version}\n`, {
+      mode: 0o755,
+    });
+  const env = { PATH: directory, DURE_TEST_TOOLS: join(directory, 'empty') };
+  const file = 'test/fixtures/seed/needs-redis.ts';
+
+  install('7.0.15');
+  const plain = npmTest(env, [file]);
+  assert.equal(plain.code, 0, plain.out);
+  assert.match(
+    plain.out,
+    /skipped: compares with Redis: .*redis-server 7\.2 is not installed.*\n1 passed, 0 failed\n$/,
+  );
+  const all = npmTest(env, ['all', file]);
+  assert.equal(all.code, 1, all.out);
+  assert.match(all.out, /counted as FAILED\)\n1 passed, 1 failed\n$/);
+
+  install('7.2.11');
+  assert.match(npmTest(env, ['all', file]).out, /\n2 passed, 0 failed\n$/);
 });
