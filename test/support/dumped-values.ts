@@ -1,6 +1,6 @@
 /**
- * Values of which `test/fixtures/dumps.txt` has what several versions of Redis make of them. To add a version, with its `redis-server` first
- * on the path: `npx node test/support/dumped-values.ts >> test/fixtures/dumps.txt`.
+ * Values of which `test/fixtures/dumps.txt` has what several versions of Redis make of them. To add a version:
+ * `DURE_TEST_REDIS_SERVER=PROGRAM npx node test/support/dumped-values.ts >> test/fixtures/dumps.txt`.
  */
 
 import { ErrorReply, type RespValue } from '../../src/resp/value.ts';
