@@ -7,6 +7,7 @@ import { FLAG, optional, setting, TEXT } from './config-values.ts';
 export interface TlsConfig {
   readonly certificateFile: string | undefined;
   readonly keyFile: string | undefined;
+  readonly authorityFile: string | undefined;
   readonly clientAuthorityFile: string | undefined;
   readonly required: boolean;
 }
@@ -25,6 +26,11 @@ export const TLS_SECTION: z.ZodObject = z.strictObject({
     'certificate of this node for Redis clients and HTTPS, in PEM, with those between it and its authority',
   ),
   keyFile: optional(TEXT, 'none', 'the key of the certificate, in PEM'),
+  authorityFile: optional(
+    TEXT,
+    'the authorities that Node.js trusts',
+    'dure commands and joining nodes verify the HTTPS certificates of members against this file, in PEM',
+  ),
   clientAuthorityFile: optional(
     TEXT,
     'none: clients need no certificate',
@@ -56,6 +62,8 @@ export const PEERS_SECTION: z.ZodObject = z.strictObject({
 export interface TlsFiles {
   readonly certificateFile: string;
   readonly keyFile: string;
+  /** Verifies the HTTPS certificates of other members. */
+  readonly authorityFile?: string;
   readonly clientAuthorityFile: string | undefined;
   /** Clients of other machines must use TLS. */
   readonly required: boolean;
@@ -77,7 +85,7 @@ export function checkTls(tls: TlsConfig | undefined, peers: PeersConfig | undefi
 }
 
 function checkClients(
-  { certificateFile, keyFile, clientAuthorityFile, required }: TlsConfig,
+  { certificateFile, keyFile, authorityFile, clientAuthorityFile, required }: TlsConfig,
   tell: (key: string, message: string) => void,
 ): void {
   if (certificateFile !== undefined && keyFile === undefined)
@@ -85,6 +93,7 @@ function checkClients(
   if (certificateFile !== undefined) return;
   const message = 'there is no certificate; set tls.certificateFile';
   if (keyFile !== undefined) tell('keyFile', message);
+  if (authorityFile !== undefined) tell('authorityFile', message);
   if (clientAuthorityFile !== undefined) tell('clientAuthorityFile', message);
   if (required) tell('required', message);
 }
@@ -116,7 +125,7 @@ function fromFile(file: string | undefined): (path: string) => string {
 }
 
 export function tlsFilesOf(
-  { certificateFile, keyFile, clientAuthorityFile, required }: TlsConfig,
+  { certificateFile, keyFile, authorityFile, clientAuthorityFile, required }: TlsConfig,
   file: string | undefined,
 ): TlsFiles | undefined {
   if (certificateFile === undefined || keyFile === undefined) return undefined;
@@ -124,6 +133,7 @@ export function tlsFilesOf(
   return {
     certificateFile: at(certificateFile),
     keyFile: at(keyFile),
+    ...(authorityFile === undefined ? {} : { authorityFile: at(authorityFile) }),
     clientAuthorityFile: clientAuthorityFile && at(clientAuthorityFile),
     required,
   };
