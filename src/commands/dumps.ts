@@ -11,8 +11,9 @@ import { KIND_STRING } from '../rows/row.ts';
 import { clampedIntegerOf, EXPIRE_AT_MAX, isWord, refuse, syntaxError } from './arguments.ts';
 import { writingAny } from './collections.ts';
 import type { Call, HandlerTable } from './command.ts';
+import { ANY_SERVER, type DumpTarget, dumpTargetOf } from './dump-target.ts';
 import { openDump, RdbError, RdbReader } from './rdb.ts';
-import { errorReply } from './replies.ts';
+import { CommandError, errorReply } from './replies.ts';
 import { readContent, silent } from './requests.ts';
 import { replaceAll } from './sets.ts';
 import { dumpOfCollection, dumpOfString, readValue } from './value-dump.ts';
@@ -23,11 +24,31 @@ const errorIdleTime = errorReply('ERR Invalid IDLETIME value, must be >= 0');
 const errorFrequency = errorReply('ERR Invalid FREQ value, must be >= 0 and <= 255');
 const errorPayload = errorReply('ERR DUMP payload version or checksum are wrong');
 const errorFormat = errorReply('ERR Bad data format');
+const errorVersion = errorReply('ERR invalid server version; give it as INFO reports it, such as 9.1.0');
 /** What a small payload may grow to when it is unpacked. */
 const unpackedBytesMax = 64 * 1024 * 1024;
 
-export function dumpOf(content: Uint8Array | Collection): Uint8Array {
-  return content instanceof Uint8Array ? dumpOfString(content) : dumpOfCollection(content);
+export function dumpOf(content: Uint8Array | Collection, target: DumpTarget = ANY_SERVER): Uint8Array {
+  return content instanceof Uint8Array ? dumpOfString(content) : dumpOfCollection(content, target);
+}
+
+function dump(call: Call, target: DumpTarget): void {
+  readContent(call, (content) => {
+    try {
+      call.reply(content === undefined ? null : dumpOf(content, target));
+    } catch (error) {
+      // The read may have completed after the handler returned, where the dispatcher catches no refusal.
+      if (!(error instanceof CommandError)) throw error;
+      call.reply(error.reply);
+    }
+  });
+}
+
+/** The server that DURE.DUMP names. */
+function targetOf(call: Call): DumpTarget {
+  const server = call.text(2).toLowerCase();
+  if (server !== 'redis' && server !== 'valkey') return syntaxError();
+  return dumpTargetOf(server, call.text(3)) ?? refuse(errorVersion);
 }
 
 /** What follows the payload. How long a value was not used, and how often it was, says nothing here. */
@@ -96,7 +117,8 @@ function writeString(call: Call, value: Uint8Array, expireAt: number): void {
 }
 
 export const DUMPS_HANDLERS: HandlerTable = {
-  dump: (call) => readContent(call, (content) => call.reply(content === undefined ? null : dumpOf(content))),
+  dump: (call) => dump(call, ANY_SERVER),
+  'dure.dump': (call) => dump(call, targetOf(call)),
   restore: writingAny((call, target) => restore(call, target!)),
   'restore-asking': writingAny((call, target) => restore(call, target!)),
 };

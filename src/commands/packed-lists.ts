@@ -6,6 +6,7 @@
  */
 
 import { ByteWriter, bytesOf } from '../base/bytes.ts';
+import type { DumpTarget } from './dump-target.ts';
 import { RdbError, RdbReader } from './rdb.ts';
 
 const end = 0xff;
@@ -27,12 +28,25 @@ function integer24(reader: RdbReader): bigint {
   return reader.integer(1) * 0x1_0000n + low;
 }
 
-/** How many bytes tell the length of a value to who walks back. */
+/** The size of the shortest back-length for an entry of `length` bytes. */
 function backBytesOf(length: number): number {
   if (length < 0x80) return 1;
   if (length < 0x4000) return 2;
   if (length < 0x20_0000) return 3;
   return length < 0x1000_0000 ? 4 : 5;
+}
+
+/**
+ * Entry lengths whose back-length has two forms. Servers before Redis 8.8 and Valkey 9.1 put a zero byte in front of the shortest form,
+ * and every server can walk only over the form that it writes.
+ */
+const boundaryLengths: readonly number[] = [2 ** 14 - 1, 2 ** 21 - 1, 2 ** 28 - 1];
+/** The encoding byte and the 32-bit length of a string of 4096 bytes or more. */
+const longTextHeadBytes = 5;
+
+/** Returns true if servers disagree on how this string is stored in a listpack. */
+export function hasTwoBackLengths(text: Uint8Array): boolean {
+  return boundaryLengths.includes(longTextHeadBytes + text.length);
 }
 
 /** The values of a listpack; integers as text. */
@@ -48,14 +62,15 @@ export function* listpackValues(bytes: Uint8Array): Generator<Uint8Array> {
       headBytes = 2;
       value = reader.raw((kind & 0x0f) * 256 + reader.u8());
     } else if (kind === 0xf0) {
-      headBytes = 5;
+      headBytes = longTextHeadBytes;
       value = reader.raw(Number(BigInt.asUintN(32, reader.integer(4))));
     } else if (kind === 0xf2) value = integer24(reader);
     else if (kind <= 0xf4) value = reader.integer(kind === 0xf1 ? 2 : kind === 0xf3 ? 4 : 8);
     else throw new RdbError('no value of a listpack');
     const isText = value instanceof Uint8Array;
     const length = isText ? headBytes + (value as Uint8Array).length : integerBytesOf(kind);
-    reader.raw(backBytesOf(length));
+    const [firstBackByte] = reader.raw(backBytesOf(length));
+    if (firstBackByte === 0 && boundaryLengths.includes(length)) reader.u8();
     yield isText ? (value as Uint8Array) : bytesOf(value.toString());
   }
   if (!reader.isAtEnd) throw new RdbError('more behind the end');
@@ -112,16 +127,19 @@ const integerKinds: readonly (readonly [kind: number, bytes: number])[] = [
 
 export class ListpackWriter {
   readonly #writer = new ByteWriter();
+  readonly #backLength: DumpTarget['backLength'];
   #count = 0;
 
-  constructor() {
+  constructor(backLength: DumpTarget['backLength']) {
+    this.#backLength = backLength;
     this.#writer.raw(new Uint8Array(listpackHeaderBytes));
   }
 
   #ended(from: number): void {
     const length = this.#writer.length - from;
+    const padding = this.#backLength === 'long' && boundaryLengths.includes(length) ? 1 : 0;
     // Seven bits a byte, the highest first; all but the first are marked.
-    for (let left = backBytesOf(length) - 1, isFirst = true; left >= 0; left--, isFirst = false)
+    for (let left = backBytesOf(length) + padding - 1, isFirst = true; left >= 0; left--, isFirst = false)
       this.#writer.u8((Math.floor(length / 2 ** (7 * left)) & 0x7f) | (isFirst ? 0 : 0x80));
     this.#count++;
   }

@@ -8,17 +8,20 @@
  * ```
  */
 
-import { type ByteString, byteString } from '../base/bytes.ts';
+import { type ByteString, byteString, bytesOf } from '../base/bytes.ts';
 import { parseInteger64 } from '../resp/number.ts';
 import type { Collection } from '../rows/collection.ts';
 import { EXPIRE_AT_MAX } from './arguments.ts';
-import { ListpackWriter, listpackValues } from './packed-lists.ts';
+import type { DumpTarget } from './dump-target.ts';
+import { hasTwoBackLengths, ListpackWriter, listpackValues } from './packed-lists.ts';
 import { RdbError, type RdbReader, type RdbWriter } from './rdb.ts';
 import { type Entry, ID_MAX, ID_MIN, idOf, idParts, READ_UNKNOWN, Stream, type StreamId } from './stream.ts';
 import { entriesUpTo } from './stream-lag.ts';
 
 /** Forms of streams: of Redis 7.0, 7.2, 8.6 and 8.8. That of Redis 5 is 15. */
 const [form70, form72, form86, form88] = [19, 21, 26, 27] as const;
+/** The RDB version of Redis 7.0. */
+const version70 = 10;
 const entriesPerPack = 100;
 const [markDeleted, markSameFields] = [1n, 2n];
 const idBytes = 16;
@@ -28,12 +31,19 @@ function writeId(writer: RdbWriter, id: StreamId): void {
   for (const part of idParts(id)) writer.length(part);
 }
 
-function packOf(stream: Stream, entries: readonly Entry[]): Uint8Array {
-  const pack = new ListpackWriter();
+function packOf(
+  stream: Stream,
+  entries: readonly Entry[],
+  target: DumpTarget,
+  isCountText: boolean,
+): Uint8Array {
+  const pack = new ListpackWriter(target.backLength);
   const [firstTime, firstSequence] = idParts(entries[0]!.id);
   const shared = stream.fieldsOf(entries[0]!).filter((_, at) => at % 2 === 0);
   const sharedText = shared.map((field) => byteString(field));
-  for (const count of [entries.length, 0, shared.length]) pack.integer(BigInt(count));
+  if (isCountText) pack.text(bytesOf(String(entries.length)));
+  else pack.integer(BigInt(entries.length));
+  for (const count of [0, shared.length]) pack.integer(BigInt(count));
   for (const field of shared) pack.text(field);
   pack.integer(0n);
   for (const entry of entries) {
@@ -52,14 +62,25 @@ function packOf(stream: Stream, entries: readonly Entry[]): Uint8Array {
   return pack.take();
 }
 
-export function writeStream(writer: RdbWriter, collection: Collection): void {
+/**
+ * Writes a stream with its form, and returns the RDB version to seal it with.
+ *
+ * A string with two back-lengths crashes every server that expects the other one (`dump-target.ts`). If the target is unknown, the payload
+ * has the long form, and two marks that older servers ignore and that make newer ones refuse it: Valkey 9 refuses RDB version 0, and Redis
+ * 8.8 refuses an entry count that is stored as text.
+ */
+export function writeStream(writer: RdbWriter, collection: Collection, target: DumpTarget): number {
   const stream = new Stream(collection);
   const entries = stream.range(ID_MIN, ID_MAX);
+  let version = version70;
+  writer.u8(form70);
   writer.length(Math.ceil(entries.length / entriesPerPack));
   for (let at = 0; at < entries.length; at += entriesPerPack) {
     const some = entries.slice(at, at + entriesPerPack);
     writer.text(some[0]!.id);
-    writer.string(packOf(stream, some));
+    const isMarked = !target.isKnown && some.some((entry) => stream.fieldsOf(entry).some(hasTwoBackLengths));
+    if (isMarked) version = 0;
+    writer.string(packOf(stream, some, target, isMarked));
   }
   const { lastId, maxDeletedId, entriesAdded } = stream.facts;
   writer.length(entries.length);
@@ -68,6 +89,7 @@ export function writeStream(writer: RdbWriter, collection: Collection): void {
   const groups = stream.groups();
   writer.length(groups.length);
   for (const name of groups) writeGroup(writer, stream, name);
+  return version;
 }
 
 function writeGroup(writer: RdbWriter, stream: Stream, name: ByteString): void {
@@ -82,11 +104,12 @@ function writeGroup(writer: RdbWriter, stream: Stream, name: ByteString): void {
     writer.time(deliveredAt);
     writer.length(deliveries);
   }
-  const consumers = stream.consumers(name);
-  writer.length(consumers.length);
+  // Redis crashes on a pending entry without a consumer. One that was released at a Redis 8.8 gets the consumer with the empty name.
+  const consumers = new Set([...stream.consumers(name), ...pending.map(({ consumer }) => consumer)]);
+  writer.length(consumers.size);
   for (const consumer of consumers) {
     writer.text(consumer);
-    writer.time(stream.consumer(name, consumer)!.seenAt);
+    writer.time(stream.consumer(name, consumer)?.seenAt ?? 0);
     const own = pending.filter((one) => one.consumer === consumer);
     writer.length(own.length);
     for (const { id } of own) writer.rawText(id);

@@ -28,7 +28,23 @@ export const DUMPS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key',
     order: 'read',
     differs:
-      'Redis 5 and later restore it; of a stream Redis 7, of a hash with fields that expire Redis 7.4. It is other bytes than Redis would give for the same value.',
+      'Redis 5 and later and Valkey restore it; a stream needs Redis 7. Two kinds of values have no payload that all servers accept, and `DURE.DUMP` writes them for a given server: a hash with fields that expire restores only in Redis 7.4 and later, and Redis 8.8 and Valkey 9 refuse a stream with a field or value of exactly 16,378 or 2,097,146 bytes. The bytes differ from those of Redis for the same value.',
+  },
+  {
+    name: 'dure.dump',
+    arity: 4,
+    flags: 'readonly',
+    tips: 'nondeterministic_output',
+    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
+    categories: 'keyspace read slow',
+    group: 'dure',
+    since: '0.1.0',
+    summary: 'Return the value of a key in the format that a given version of Redis or Valkey restores',
+    complexity: 'O(N) where N is the length of the value',
+    syntax: 'key (server=REDIS|VALKEY) version',
+    order: 'read',
+    differs:
+      'As DUMP, for the server that will restore the payload: `DURE.DUMP cart VALKEY 9.1.0`. Give its true version, because a payload for another version can crash it. A hash with fields that expire is refused for Redis before 7.4 and Valkey before 9.0.',
   },
   {
     ...restore,

@@ -8,21 +8,28 @@ import { byteString } from '../base/bytes.ts';
 import { parseDouble, parseInteger64 } from '../resp/number.ts';
 import type { Collection } from '../rows/collection.ts';
 import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../rows/names.ts';
-import { EXPIRE_AT_MAX } from './arguments.ts';
+import { EXPIRE_AT_MAX, refuse } from './arguments.ts';
+import type { DumpTarget } from './dump-target.ts';
 import { push } from './lists.ts';
 import { intsetValues, listpackValues, ziplistValues } from './packed-lists.ts';
 import { RdbError, type RdbReader, RdbWriter, VERSION_VALKEY } from './rdb.ts';
+import { errorReply } from './replies.ts';
 import { scoreOf, setScore } from './score-order.ts';
 import { readStream, writeStream } from './stream-dump.ts';
 
-/** Versions of the format that are written: of Redis 5 to 6.2, 7.0, 7.4. */
-const [versionPlain, versionStream, versionFieldExpiry] = [9, 10, 12];
+/** Versions of the format that are written: of Redis 5 to 6.2, and of 7.4. */
+const [versionPlain, versionFieldExpiry] = [9, 12];
 /** The forms that are written. */
 const [formString, formList, formSet, formHash, formSortedSet, formStream, formExpiringHash] = [
   ...[0, 1, 2, 4, 5],
   ...[19, 24],
 ] as [number, number, number, number, number, number, number];
+/** A hash with field expiry in Valkey 9. Redis uses the same number for another form. */
+const formExpiringHashOfValkey = 22;
 
+const errorNoFieldExpiry = errorReply(
+  'ERR the hash has fields that expire, which needs Redis 7.4 or Valkey 9.0; remove their expiry with HPERSIST first',
+);
 const noBytes = new Uint8Array(0);
 
 export function dumpOfString(value: Uint8Array): Uint8Array {
@@ -33,7 +40,7 @@ export function dumpOfString(value: Uint8Array): Uint8Array {
 }
 
 /** @param collection one that is there */
-export function dumpOfCollection(collection: Collection): Uint8Array {
+export function dumpOfCollection(collection: Collection, target: DumpTarget): Uint8Array {
   const writer = new RdbWriter(collection.bytes);
   switch (collection.kind) {
     case KIND_LIST:
@@ -55,28 +62,28 @@ export function dumpOfCollection(collection: Collection): Uint8Array {
       }
       break;
     case KIND_STREAM:
-      writer.u8(formStream);
-      writeStream(writer, collection);
-      return writer.sealed(versionStream);
+      return writer.sealed(writeStream(writer, collection, target));
     default:
-      return dumpOfHash(writer, collection);
+      return dumpOfHash(writer, collection, target);
   }
   return writer.sealed(versionPlain);
 }
 
-/** Times of expiry are told from the first of them on, plus 1; 0 is never. */
-function dumpOfHash(writer: RdbWriter, hash: Collection): Uint8Array {
+function dumpOfHash(writer: RdbWriter, hash: Collection, { fieldExpiry }: DumpTarget): Uint8Array {
   const fields = hash.names().map((field) => ({ field, ...hash.get(field)! }));
   const first = fields.reduce((least, { expireAt }) => Math.min(least, expireAt || Infinity), Infinity);
-  writer.u8(first === Infinity ? formHash : formExpiringHash);
-  if (first !== Infinity) writer.time(first);
+  const expiry = first === Infinity ? 'none' : (fieldExpiry ?? refuse(errorNoFieldExpiry));
+  writer.u8({ none: formHash, redis: formExpiringHash, valkey: formExpiringHashOfValkey }[expiry]);
+  if (expiry === 'redis') writer.time(first);
   writer.length(fields.length);
   for (const { field, value, expireAt } of fields) {
-    if (first !== Infinity) writer.length(expireAt === 0 ? 0 : expireAt - first + 1);
+    // Relative to the earliest expiry, plus 1; 0 is never.
+    if (expiry === 'redis') writer.length(expireAt === 0 ? 0 : expireAt - first + 1);
     writer.text(field);
     writer.string(value);
+    if (expiry === 'valkey') writer.time(expireAt === 0 ? -1 : expireAt);
   }
-  return writer.sealed(first === Infinity ? versionPlain : versionFieldExpiry);
+  return writer.sealed({ none: versionPlain, redis: versionFieldExpiry, valkey: VERSION_VALKEY }[expiry]);
 }
 
 /** Strings one after the other, behind their number. */
@@ -244,7 +251,8 @@ export function readValue(
 ): Uint8Array | undefined {
   const form = reader.u8();
   if (form === formString) return reader.string();
-  const known = version === VERSION_VALKEY && form === 22 ? hashOfValkey : forms.get(form);
+  const known =
+    version === VERSION_VALKEY && form === formExpiringHashOfValkey ? hashOfValkey : forms.get(form);
   if (known === undefined) throw new RdbError('no form that is known');
   const collection = begin(known.kind);
   known.read(collection, reader);

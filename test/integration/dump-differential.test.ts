@@ -169,6 +169,37 @@ describe('DUMP and RESTORE between redis-server and Dure', { skip: skipWithout('
     });
   }
 
+  it('values at and around each length at which a listpack entry changes its form, there and back', async () => {
+    const ours = askOneMap();
+    for (const boundary of [63, 125, 4095, 16_378]) {
+      for (const length of [boundary - 1, boundary, boundary + 1]) {
+        const text = 'x'.repeat(length);
+        for (const command of [
+          ['RPUSH', 'k', 'first', text, 'last'],
+          ['XADD', 'k', '1-1', 'field', text, text, 'value'],
+        ]) {
+          await redis.ask(['DEL', 'k']);
+          await redis.ask(command);
+          // Backwards too: only that reads the back-lengths.
+          const read = command[0] === 'XADD' ? ['XREVRANGE', 'k', '+', '-'] : ['LRANGE', 'k', '0', '-1'];
+          const expected = show(await redis.ask(read));
+          for (const [from, to] of [
+            [theirs, ours],
+            [ours, theirs],
+          ] as const) {
+            const dump = (await from(['DUMP', 'k'])) as Uint8Array;
+            assert.equal(
+              show(await to(['RESTORE', 'k', '0', dump, 'REPLACE'])),
+              '+OK',
+              `${command[0]} ${length}`,
+            );
+            assert.equal(show(await to(read)), expected);
+          }
+        }
+      }
+    }
+  });
+
   it('RESTORE with random options, many of them wrong', async () => {
     const prng = new Prng(1);
     const ours = askOneMap();

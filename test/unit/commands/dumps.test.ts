@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { Prng } from '../../../src/base/prng.ts';
+import { ListpackWriter, listpackValues } from '../../../src/commands/packed-lists.ts';
 import { RdbWriter } from '../../../src/commands/rdb.ts';
 import { DUMPED_VALUES } from '../../support/dumped-values.ts';
 import { type FakeClient, fakeServer } from '../../support/fake-facts.ts';
@@ -64,6 +65,12 @@ describe('RESTORE', () => {
       if (key === 'given-back') {
         // Redis 8.8 has a command for it, and Dure has not: another consumer can claim it.
         const claim = 'xautoclaim given-back group bob 1000 0 justid';
+        const again = client.send(['dump', key]).reply as Uint8Array;
+        assert.equal(
+          client.askArgs(['restore', 'again', '0', again]),
+          '+OK|',
+          'every pending entry has a consumer',
+        );
         assert.equal(client.ask(claim), '*3|$3|0-0|*1|$3|5-1|*0|', name);
         continue;
       }
@@ -143,5 +150,94 @@ describe('RESTORE', () => {
     assert.equal(restore('list', '0', 'replace'), '+OK|');
     assert.equal(client.ask('get list'), '$4|text|');
     assert.equal(client.ask('dump none'), '$-1|');
+  });
+});
+
+const hexOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
+/** The RDB version in the footer of a payload. */
+const versionOf = (dump: Uint8Array): number => dump.at(-10)!;
+
+describe('listpack back-lengths', () => {
+  // The length of a string, and the back-length that Redis 7.2.11 (long) and Redis 8.8.0 or Valkey 9.1.0 (short) write after it.
+  const backLengths = [
+    [125, '7f', '7f'],
+    [126, '0180', '0180'],
+    [16_377, '7ffe', '7ffe'],
+    [16_378, '00ffff', '7fff'],
+    [16_379, '018080', '018080'],
+    [2_097_145, '7ffffe', '7ffffe'],
+    [2_097_146, '00ffffff', '7fffff'],
+    [2_097_147, '01808080', '01808080'],
+  ] as const;
+
+  it('are written and read in both forms, at and around each boundary', () => {
+    for (const [length, long, short] of backLengths) {
+      for (const [form, expected] of Object.entries({ long, short })) {
+        const writer = new ListpackWriter(form as 'long' | 'short');
+        writer.text(new Uint8Array(length).fill(0x78));
+        writer.integer(0n);
+        const pack = writer.take();
+        assert.equal(
+          hexOf(pack.subarray(pack.lastIndexOf(0x78) + 1)),
+          `${expected}0001ff`,
+          `${length} ${form}`,
+        );
+        assert.deepEqual(
+          [...listpackValues(pack)].map((value) => value.length),
+          [length, 1],
+        );
+      }
+    }
+  });
+
+  it('follow the server that DURE.DUMP names, and DUMP is marked so that newer servers refuse it', () => {
+    const { client } = fakeServer(new FakeNode());
+    client.askArgs(['xadd', 'log', '1-1', 'f', 'x'.repeat(16_378)]);
+    for (const [command, backLength, isMarked] of [
+      ['dump log', '00ffff', true],
+      ['dure.dump log redis 7.2.11', '00ffff', false],
+      ['dure.dump log redis 8.6', '00ffff', false],
+      ['dure.dump log valkey 9.0.3', '00ffff', false],
+      ['dure.dump log REDIS 8.8.0', '7fff', false],
+      ['dure.dump log redis 8.10.0', '7fff', false],
+      ['dure.dump log VALKEY 9.1.0', '7fff', false],
+    ] as const) {
+      const dump = client.send(command.split(' ')).reply as Uint8Array;
+      assert.ok(hexOf(dump).includes(`7878${backLength}0401ff`), command);
+      assert.equal(versionOf(dump), isMarked ? 0 : 10, command);
+      // The entry count comes first in the listpack, after the number of its elements.
+      assert.ok(hexOf(dump).includes(isMarked ? '0a00813102' : '0a000101'), command);
+      assert.equal(client.askArgs(['restore', 'again', '0', dump, 'replace']), '+OK|', command);
+      assert.equal(client.ask('xrange again - +'), client.ask('xrange log - +'));
+    }
+  });
+});
+
+describe('DURE.DUMP', () => {
+  it('writes field expiry in the encoding of the server that it names', () => {
+    const { client } = fakeServer(new FakeNode());
+    client.ask('hset h a x b y');
+    client.ask('hpexpireat h 4102444800000 fields 1 a');
+    const dumpOf = (command: string): Uint8Array => client.send(command.split(' ')).reply as Uint8Array;
+    // As Valkey 9.1.0 dumps it: each field, its value, and its expiry or -1.
+    const forValkey = dumpOf('dure.dump h valkey 9.0.0');
+    assert.equal(
+      hexOf(forValkey.subarray(0, -8)),
+      '16020161017800d8c32cbb03000001620179ffffffffffffffff5000',
+    );
+    assert.equal(client.askArgs(['restore', 'again', '0', forValkey]), '+OK|');
+    assert.deepEqual(contentOf(client, 'again'), contentOf(client, 'h'));
+    assert.deepEqual(dumpOf('dure.dump h redis 7.4'), dumpOf('dump h'));
+    for (const server of ['redis 7.2.11', 'valkey 8.1.4'])
+      assert.match(client.ask(`dure.dump h ${server}`), /^-ERR the hash has fields that expire/);
+    client.ask('hpersist h fields 1 a');
+    assert.equal(versionOf(dumpOf('dure.dump h valkey 8.1.4')), 9);
+  });
+
+  it('refuses an unknown server and a malformed version', () => {
+    const { client } = fakeServer(new FakeNode());
+    assert.equal(client.ask('dure.dump k redis 8.8'), '$-1|');
+    assert.equal(client.ask('dure.dump k other 1.0'), '-ERR syntax error|');
+    assert.match(client.ask('dure.dump k valkey 9'), /^-ERR invalid server version/);
   });
 });
