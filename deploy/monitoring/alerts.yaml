@@ -1,10 +1,22 @@
 # Alert rules for Prometheus: "What to alert on" in docs/monitoring.md says why, and what to do.
 # severity "page" is to wake somebody; "ticket" can wait for the morning.
+#
+# The labels cluster, namespace and job together identify a Dure cluster, and every aggregation keeps them. Any of them
+# may be missing. Scrape all nodes of one Dure cluster, and nothing else, under one combination of these labels.
 groups:
   - name: dure-page
     rules:
+      # A cluster is expected for a day after its last scrape, and for as long as it has targets in the job "dure".
+      - alert: DureClusterDown
+        expr: >-
+          group by (cluster, namespace, job) (last_over_time(dure_verdict[1d]) or up{job="dure"})
+          unless group by (cluster, namespace, job) (dure_verdict)
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "No node of {{ $labels.job }} can be scraped: the cluster is down or unreachable, and no other alert can fire for it"
       - alert: DureNoQuorum
-        expr: max(dure_partitions_without_quorum) > 0
+        expr: max by (cluster, namespace, job) (dure_partitions_without_quorum) > 0
         for: 30s
         labels: { severity: page }
         annotations:
@@ -16,7 +28,7 @@ groups:
         annotations:
           summary: The storage of {{ $labels.instance }} failed, or is full and takes no writes
       - alert: DureHintsFilling
-        expr: dure_hints_bytes / on (instance) group_left () dure_hints_bytes_max > 0.8
+        expr: dure_hints_bytes / on (cluster, namespace, job, instance) group_left () dure_hints_bytes_max > 0.8
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} can soon keep no more for {{ $labels.peer }}, which is away"
@@ -27,26 +39,49 @@ groups:
         annotations:
           summary: Rows that {{ $labels.instance }} keeps for other nodes fail their checksum
       - alert: DureTwoNodesDown
-        expr: count(max by (peer) (dure_peer_status{status="down"}) == 1) >= 2
+        expr: count by (cluster, namespace, job) (max by (cluster, namespace, job, peer) (dure_peer_status{status="down"}) == 1) >= 2
         labels: { severity: page }
         annotations:
           summary: "{{ $value }} nodes are down: the next one may cost a quorum"
   - name: dure-ticket
     rules:
+      - alert: DureMetricsAbsent
+        expr: absent_over_time(dure_verdict[1d])
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Prometheus has no metrics of any Dure node: check the scrape configuration, and that the nodes are running"
+      - alert: DureScrapeFailed
+        expr: up == 0 and on (cluster, namespace, job) dure_verdict
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped: the node is down, or its HTTP port is unreachable"
+      # The live nodes are the peers that one node sees alive, and that node itself.
+      - alert: DureTargetMissing
+        expr: >-
+          max by (cluster, namespace, job) (sum by (cluster, namespace, job, instance) (dure_peer_status{status="alive"}) + 1)
+          - count by (cluster, namespace, job) (up) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} live nodes of {{ $labels.job }} are not scrape targets, so their alerts cannot fire: add them to Prometheus"
       - alert: DureNodeDown
-        expr: max by (peer) (dure_peer_status{status="down"}) == 1
+        expr: max by (cluster, namespace, job, peer) (dure_peer_status{status="down"}) == 1
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.peer }} is down: its keys have one copy less, and hints pile up"
       - alert: DureLag
-        expr: max by (peer) (dure_replication_lag_seconds) > 60 and min by (peer) (dure_peer_status{status="alive"}) == 1
+        expr: >-
+          max by (cluster, namespace, job, peer) (dure_replication_lag_seconds) > 60
+          and min by (cluster, namespace, job, peer) (dure_peer_status{status="alive"}) == 1
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.peer }} is alive and does not catch up: look at its disk and network"
       - alert: DureChangeWaits
-        expr: max(dure_change_waits_for) > 0
+        expr: max by (cluster, namespace, job) (dure_change_waits_for) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
@@ -73,7 +108,7 @@ groups:
         annotations:
           summary: Deleted keys are not collected; GET /status names the member who holds it up
       - alert: DureClocks
-        expr: max by (peer) (abs(dure_peer_clock_offset_seconds)) > 0.1
+        expr: max by (cluster, namespace, job, peer) (abs(dure_peer_clock_offset_seconds)) > 0.1
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -89,7 +124,7 @@ groups:
         annotations:
           summary: "Keys were written as two types at once, and one of them goes: the log of {{ $labels.instance }} says how they begin"
       - alert: DurePoliciesDiffer
-        expr: stddev(dure_policy_fingerprint) > 0
+        expr: stddev by (cluster, namespace, job) (dure_policy_fingerprint) > 0
         for: 1m
         labels: { severity: ticket }
         annotations:
@@ -101,7 +136,7 @@ groups:
         annotations:
           summary: Writes at {{ $labels.instance }} wait for the disk, which cannot keep up
       - alert: DureNotWell
-        expr: max(dure_verdict) > 0
+        expr: max by (cluster, namespace, job) (dure_verdict) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:

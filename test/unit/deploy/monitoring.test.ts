@@ -1,10 +1,15 @@
-/** The alert rules and the dashboard in `deploy/monitoring/` against what a node really shows at `/metrics`. */
+/** The alert rules and the dashboard in `deploy/monitoring/` against what a node really shows at `/metrics`, and evaluated by promtool. */
 
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { before, describe, test } from 'node:test';
-import { parse } from 'yaml';
+import { fileURLToPath } from 'node:url';
+import { parse, stringify } from 'yaml';
 import { withHttpApi } from '../../support/http-api.ts';
+import { reference, skipWithout } from '../../support/tools.ts';
 
 interface Rule {
   readonly alert: string;
@@ -18,8 +23,9 @@ interface Panel {
   readonly targets: readonly { readonly expr: string }[];
 }
 
-const read = (name: string): string =>
-  readFileSync(new URL(`../../../deploy/monitoring/${name}`, import.meta.url), 'utf8');
+const pathOf = (name: string): string =>
+  fileURLToPath(new URL(`../../../deploy/monitoring/${name}`, import.meta.url));
+const read = (name: string): string => readFileSync(pathOf(name), 'utf8');
 const { groups } = parse(read('alerts.yaml')) as { groups: readonly { readonly rules: readonly Rule[] }[] };
 const rules = groups.flatMap((group) => group.rules);
 const { panels } = JSON.parse(read('grafana-dashboard.json')) as { panels: readonly Panel[] };
@@ -59,7 +65,206 @@ describe('monitoring', () => {
     }
   });
 
+  test('every aggregation and join of an alert keeps the labels that identify a cluster', () => {
+    const combines =
+      /\b(?:sum|min|max|avg|count|group|stddev|stdvar|topk|bottomk|quantile|on|ignoring)\b(?: by)?\s*\(?/g;
+    for (const { alert, expr } of rules) {
+      for (const { 0: words, index } of expr.matchAll(combines))
+        assert.match(expr.slice(index + words.length), /^cluster, namespace, job\b/, `${alert}: ${words}`);
+    }
+  });
+
   test('a metric that is gone is noticed', () => {
     assert.deepEqual(unknown('rate(dure_reads_total[1m]) + dure_gone'), ['dure_gone']);
+  });
+});
+
+type Labels = Readonly<Record<string, string>>;
+
+/** One sample a minute, in promtool's notation: `1x30` is 1 for half an hour, and `stale` ends a series. */
+interface Series {
+  readonly series: string;
+  readonly values: string;
+}
+
+const selector = (labels: Labels): string =>
+  `{${Object.entries(labels)
+    .map(([name, value]) => `${name}="${value}"`)
+    .join(',')}}`;
+const series = (name: string, labels: Labels, values: string): Series => ({
+  series: name + selector(labels),
+  values,
+});
+
+function promtool(...args: readonly string[]): void {
+  const { status, stdout, stderr } = spawnSync(reference('promtool'), args, { encoding: 'utf8' });
+  assert.equal(status, 0, stdout + stderr);
+}
+
+/** Asserts that each expression returns exactly one sample of value 1 for each of its label sets, at minute 30. */
+function assertQueries(
+  input: readonly Series[],
+  queries: readonly (readonly [string, readonly Labels[]])[],
+): void {
+  const expectations = queries.map(([expr, results]) => ({
+    expr,
+    eval_time: '30m',
+    exp_samples: results.map((labels) => ({ labels: selector(labels), value: 1 })),
+  }));
+  const tests = [{ interval: '1m', input_series: input, promql_expr_test: expectations }];
+  const directory = mkdtempSync(join(tmpdir(), 'dure-alerts-'));
+  try {
+    const file = join(directory, 'test.yaml');
+    writeFileSync(file, stringify({ rule_files: [pathOf('alerts.yaml')], evaluation_interval: '1m', tests }));
+    promtool('test', 'rules', file);
+  } finally {
+    rmSync(directory, { recursive: true, force: true });
+  }
+}
+
+/** Asserts that these alerts fire at minute 30, and no others. */
+function assertFiring(input: readonly Series[], alerts: readonly Labels[]): void {
+  assertQueries(input, [['sum without (alertstate, severity) (ALERTS{alertstate="firing"})', alerts]]);
+}
+
+/** What happens to a node at minute 10. `vanishes`: service discovery drops its target. */
+type Fate = 'runs' | 'fails' | 'vanishes';
+
+/** The series of the nodes n1, n2, … Each sees all peers alive, except for those in `down`. */
+function cluster(labels: Labels, fates: readonly Fate[], down: readonly string[] = []): Series[] {
+  const ids = fates.map((_, i) => `n${i + 1}`);
+  return fates.flatMap((fate, i) => {
+    const target = { ...labels, instance: ids[i]! };
+    const constant = (value: number): string => (fate === 'runs' ? `${value}x30` : `${value}x9 stale`);
+    const peers = ids.filter((id) => id !== target.instance);
+    return [
+      series('up', target, fate === 'fails' ? '1x9 0x20' : constant(1)),
+      series('dure_verdict', target, constant(0)),
+      ...peers.flatMap((peer) => [
+        series(
+          'dure_peer_status',
+          { ...target, peer, status: 'alive' },
+          constant(down.includes(peer) ? 0 : 1),
+        ),
+        series(
+          'dure_peer_status',
+          { ...target, peer, status: 'down' },
+          constant(down.includes(peer) ? 1 : 0),
+        ),
+      ]),
+    ];
+  });
+}
+
+describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') }, () => {
+  const shop = { cluster: 'eu', namespace: 'data', job: 'shop' };
+  /** Each differs from `shop` in one label. Their nodes have the same names. */
+  const others = [
+    { ...shop, cluster: 'us' },
+    { ...shop, namespace: 'test' },
+    { ...shop, job: 'mail' },
+  ];
+  const healthy: readonly Fate[] = ['runs', 'runs', 'runs'];
+  const neighbours = others.flatMap((labels) => cluster(labels, healthy));
+
+  test('the rules are valid', () => promtool('check', 'rules', pathOf('alerts.yaml')));
+
+  test('healthy clusters with different policies, and a failed target of another job, raise no alert', () => {
+    const policies = others.map((labels, i) =>
+      series('dure_policy_fingerprint', { ...labels, instance: 'n1' }, `${i}x30`),
+    );
+    assertFiring([...neighbours, ...policies, series('up', { job: 'web', instance: 'n1' }, '0x30')], []);
+  });
+
+  test('different policies within one cluster raise an alert', () => {
+    const policies = [1, 2].map((i) =>
+      series('dure_policy_fingerprint', { ...shop, instance: `n${i}` }, `${i}x30`),
+    );
+    assertFiring([...cluster(shop, healthy), ...policies], [{ alertname: 'DurePoliciesDiffer', ...shop }]);
+  });
+
+  for (const fate of ['fails', 'vanishes'] as const) {
+    test(`a cluster is down when every target ${fate}, alone or beside healthy clusters`, () => {
+      const dead = (labels: Labels): Series[] => cluster(labels, [fate, fate, fate]);
+      assertFiring(dead({ job: 'shop' }), [{ alertname: 'DureClusterDown', job: 'shop' }]);
+      assertFiring([...dead(shop), ...neighbours], [{ alertname: 'DureClusterDown', ...shop }]);
+    });
+  }
+
+  test('a cluster that was never scraped raises an alert', () => {
+    assertFiring([series('up', { ...shop, instance: 'n1' }, '0x30')], [{ alertname: 'DureMetricsAbsent' }]);
+    assertFiring(
+      [...neighbours, series('up', { job: 'dure', instance: 'n1' }, '0x30')],
+      [{ alertname: 'DureClusterDown', job: 'dure' }],
+    );
+  });
+
+  test('one node that is not scraped raises an alert, although its peers see it alive', () => {
+    assertFiring(
+      [...cluster(shop, ['runs', 'runs', 'fails']), ...neighbours],
+      [{ alertname: 'DureScrapeFailed', ...shop, instance: 'n3' }],
+    );
+    assertFiring(
+      [...cluster(shop, ['runs', 'runs', 'vanishes']), ...neighbours],
+      [{ alertname: 'DureTargetMissing', ...shop }],
+    );
+  });
+
+  test('nodes that are down are counted per cluster', () => {
+    const mail = others[2]!;
+    assertFiring(
+      [
+        ...cluster(shop, ['runs', 'runs', 'vanishes'], ['n3']),
+        ...cluster(mail, ['runs', 'vanishes', 'runs'], ['n2']),
+      ],
+      [
+        { alertname: 'DureNodeDown', ...shop, peer: 'n3' },
+        { alertname: 'DureNodeDown', ...mail, peer: 'n2' },
+      ],
+    );
+    assertFiring(cluster(shop, ['runs', 'vanishes', 'vanishes'], ['n2', 'n3']), [
+      { alertname: 'DureTwoNodesDown', ...shop },
+      ...['n2', 'n3'].map((peer) => ({ alertname: 'DureNodeDown', ...shop, peer })),
+    ]);
+  });
+
+  test('hints are compared with the limit of their own node', () => {
+    const hints = [shop, ...others].flatMap((labels) => [
+      series('dure_hints_bytes', { ...labels, instance: 'n1', peer: 'n2' }, '90x30'),
+      series('dure_hints_bytes_max', { ...labels, instance: 'n1' }, labels === shop ? '100x30' : '1000x30'),
+    ]);
+    assertFiring(
+      [...neighbours, ...hints],
+      [{ alertname: 'DureHintsFilling', ...shop, instance: 'n1', peer: 'n2' }],
+    );
+  });
+
+  test('every panel shows the selected cluster and no other', () => {
+    const expressions = panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
+    const metrics = new Set(expressions.flatMap((expr) => expr.match(/\bdure_\w+/g) ?? []));
+    const everyMetric = (labels: Labels): Series[] =>
+      [...metrics].map((name) =>
+        series(
+          name,
+          { ...labels, instance: 'n1', ...(name.endsWith('_bucket') && { le: '+Inf' }) },
+          '0+1x30',
+        ),
+      );
+    // Grafana leaves a variable empty if no series has its label.
+    const queries = (
+      selected: Labels,
+      results: readonly Labels[],
+    ): (readonly [string, readonly Labels[]])[] => {
+      const variables: Labels = { node: '.*', __rate_interval: '5m', ...selected };
+      const filled = expressions.map((expr) =>
+        expr.replaceAll(/\$(\w+)/g, (_, name: string) => variables[name] ?? ''),
+      );
+      return filled.map((expr) => [`group(${expr})`, results]);
+    };
+    assertQueries([...others, { job: 'plain' }].flatMap(everyMetric), [
+      ...queries(shop, []),
+      ...queries(others[0]!, [{}]),
+      ...queries({ job: 'plain' }, [{}]),
+    ]);
   });
 });
