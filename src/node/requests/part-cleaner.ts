@@ -2,7 +2,11 @@
  * Takes away what is left of large collections that were deleted, written over or expired. To delete one is to say so in its head; its
  * parts go afterwards, some each tick, as values are removed from any row. Until then they take space and nothing else: no head tells of them.
  *
- * Who deletes a collection begins at once. What a crash left behind is found by the regular walk over all rows.
+ * Removing a value from a part is a replicated write, so a stale view here would destroy it everywhere. There are two safe cases:
+ *
+ * - The coordinator of a delete starts at once. It removes only the values that its durable head records as deleted.
+ * - The regular walk finds all other parts. A missing head may still be in transit, and an expiry may have been extended elsewhere, so it
+ *   cleans only behind the partition's horizon, and by the head that all replicas return.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -18,13 +22,12 @@ import { elementsOf, isAliveInPart, seriesIn } from '../../rows/parts.ts';
 import { BODY_TOMBSTONE, isRowIntact, isTombstone, type Row, rowTime } from '../../rows/row.ts';
 import { liveSet, rowOfVersions, versionsOfRow } from '../../rows/siblings.ts';
 import type { NodeContext } from '../shared/context.ts';
+import { ReadFlight } from './read-flight.ts';
 import { WriteFlight } from './write-flight.ts';
 import { nextStamp } from './write-parts.ts';
 
 const rowsPerTick = 12;
 const timeoutMs = 5000;
-/** A part that nobody tells of may be younger than what tells of it here. */
-const leftForMs = 600_000;
 const jobsMax = 1000;
 
 /** Whoever is away gets it as a hint. */
@@ -35,6 +38,8 @@ interface Job {
   readonly head: RowKey;
   from: RowKey;
   readonly to: RowKey;
+  /** See `PartCleaner.#settledUpTo`; 0 for a delete that this node coordinated. */
+  readonly settledUpTo: number;
 }
 
 export class PartCleaner {
@@ -46,38 +51,50 @@ export class PartCleaner {
   constructor(context: NodeContext, storage: Storage) {
     this.#context = context;
     this.#storage = storage;
-    context.collections.onLeft = (head, series) => this.#begin(head, series);
+    context.collections.onLeft = (head, series) => this.#begin(head, series, 0);
   }
 
   get isQuiet(): boolean {
     return this.#jobs.size === 0;
   }
 
-  #begin(head: RowKey, series: ByteString): void {
+  #begin(head: RowKey, series: ByteString, settledUpTo: number): void {
     const [first, end] = elementsOf(series);
     if (this.#jobs.size < jobsMax)
-      this.#jobs.set(head + series, { head, from: head + first, to: head + end });
+      this.#jobs.set(head + series, { head, from: head + first, to: head + end, settledUpTo });
+  }
+
+  /**
+   * The time up to which all replicas have every write of a slot, and every extension of an expiry that ended by then; milliseconds.
+   * An extension is stamped after it was checked, by a clock that may be ahead: hence the margin.
+   */
+  #settledUpTo(slot: number): number {
+    const { horizons } = this.#context.replica;
+    const { clockOffsetMaxMs, requestTimeoutMs } = this.#context.limits;
+    return horizons.horizonOf(horizons.partitionOf(slot)) - clockOffsetMaxMs - requestTimeoutMs;
   }
 
   /** Told of rows as the regular walk reads them. */
   met(entries: readonly StorageEntry[]): void {
-    const { plans, self, wall } = this.#context;
-    const before = wall() - leftForMs;
+    const { plans, self } = this.#context;
     for (const { key, value } of entries) {
-      if (isHeadKey(key) || !isRowKey(key) || isTombstone(value) || rowTime(value) > before) continue;
-      if (plans.of(rowKeySlot(key)).primary !== self) continue;
+      if (isHeadKey(key) || !isRowKey(key) || isTombstone(value)) continue;
+      const slot = rowKeySlot(key);
+      const settledUpTo = this.#settledUpTo(slot);
+      if (rowTime(value) > settledUpTo || plans.of(slot).primary !== self) continue;
       const element = rowKeyElement(key);
       const head = key.slice(0, -element.length);
       const series = seriesOf(element);
-      if (!this.#jobs.has(head + series) && !this.#isTold(head, series)) this.#begin(head, series);
+      if (this.#jobs.has(head + series) || this.#isTold(head, series, settledUpTo)) continue;
+      this.#begin(head, series, settledUpTo);
     }
   }
 
   /** Whether the head tells of a series. */
-  #isTold(head: RowKey, series: ByteString): boolean {
-    const { replica, wall } = this.#context;
+  #isTold(head: RowKey, series: ByteString, time: number): boolean {
+    const { replica } = this.#context;
     try {
-      const { kind, siblings } = liveSet(versionsOfRow(replica.held(head)), wall(), replica.flushes.of(head));
+      const { kind, siblings } = liveSet(versionsOfRow(replica.held(head)), time, replica.flushes.of(head));
       return seriesIn(siblings, kind).has(series);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -90,9 +107,32 @@ export class PartCleaner {
     if (next === undefined || this.#isReading) return;
     const [name, job] = next;
     this.#isReading = true;
+    this.#readHead(job, (error, head) => {
+      if (error === undefined) this.#cleanPage(name, job, head);
+      else {
+        // The walk finds the parts again.
+        this.#isReading = false;
+        this.#jobs.delete(name);
+      }
+    });
+  }
+
+  #readHead(job: Job, done: (error: CodedError | undefined, head: Row | undefined) => void): void {
+    const context = this.#context;
+    if (job.settledUpTo === 0) {
+      context.replica.read(job.head, { local: (error, _stamp, row) => done(error, row) });
+      return;
+    }
+    const plan = context.plans.of(rowKeySlot(job.head));
+    const ofAll: Policy = { r: plan.replicas.length, w: 1, strict: true };
+    const deadline = context.now() + timeoutMs;
+    new ReadFlight(context, { rowKey: job.head, plan, policy: ofAll, deadline }, done).start();
+  }
+
+  #cleanPage(name: RowKey, job: Job, head: Row | undefined): void {
     this.#storage.range({ from: job.from, to: job.to, limit: rowsPerTick }, (error, entries) => {
       this.#isReading = false;
-      for (const { key, value } of entries) if (isRowIntact(key, value)) this.#clean(job.head, key, value);
+      for (const { key, value } of entries) if (isRowIntact(key, value)) this.#clean(job, head, key, value);
       // What cannot be read is found again by the walk.
       if (error !== undefined || entries.length < rowsPerTick) this.#jobs.delete(name);
       else job.from = `${entries.at(-1)!.key}\0`;
@@ -100,14 +140,14 @@ export class PartCleaner {
   }
 
   /** Removes from a part what its head says to be dead. */
-  #clean(head: RowKey, rowKey: RowKey, row: Row): void {
+  #clean(job: Job, head: Row | undefined, rowKey: RowKey, row: Row): void {
     const context = this.#context;
     const { replica, plans } = context;
     if (isTombstone(row)) return;
     try {
       const held = replica.held(rowKey);
       const seen = versionsOfRow(held);
-      const isAlive = this.#aliveUnder(head);
+      const isAlive = this.#aliveUnder(job, head);
       if (seen.siblings.every(isAlive)) return;
       const plan = plans.of(rowKeySlot(rowKey));
       const stamp = nextStamp(context, 'takes no writes', 'written');
@@ -123,12 +163,9 @@ export class PartCleaner {
     }
   }
 
-  /** Which values in parts a head leaves alive; where there is none, it is long gone. */
-  #aliveUnder(head: RowKey): IsAlive {
-    const { replica, wall } = this.#context;
-    const row = replica.held(head);
-    return row === undefined
-      ? () => false
-      : isAliveInPart(versionsOfRow(row), wall(), replica.flushes.of(head));
+  /** Which values in parts a head leaves alive. Without a head, those that are too recent to be sure that none will arrive. */
+  #aliveUnder({ head: rowKey, settledUpTo }: Job, head: Row | undefined): IsAlive {
+    if (head === undefined) return ({ event }) => event.time > settledUpTo;
+    return isAliveInPart(versionsOfRow(head), settledUpTo, this.#context.replica.flushes.of(rowKey));
   }
 }
