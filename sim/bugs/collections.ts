@@ -128,4 +128,44 @@ export const COLLECTION_BUGS: readonly PlantedBug[] = [
       },
     ],
   },
+  {
+    name: 'parts-cleaned-by-timer',
+    bug: 'parts that are ten minutes old by the local clock are emptied if the local head is missing or expired',
+    patches: [
+      {
+        file: 'src/node/requests/part-cleaner.ts',
+        sound: 'if (rowTime(value) > settledUpTo ||',
+        broken: 'if (rowTime(value) > settledUpTo - 600_000 ||',
+      },
+      {
+        file: 'src/node/requests/part-cleaner.ts',
+        sound: 'return horizons.horizonOf(horizons.partitionOf(slot)) - clockOffsetMaxMs - requestTimeoutMs;',
+        broken: 'return this.#context.wall();',
+      },
+      {
+        file: 'src/node/requests/part-cleaner.ts',
+        sound: 'if (job.settledUpTo === 0) {',
+        broken: '{',
+      },
+    ],
+  },
+  {
+    name: 'expiry-deletes-renewal',
+    bug: 'the node that notifies of an expiry deletes the key, by its own clock and under a new timestamp',
+    patches: [
+      {
+        file: 'src/node/events/expiry-watch.ts',
+        sound: 'return links.isClockDoubted(now(), wall());',
+        broken: 'return false;',
+      },
+      {
+        file: 'src/node/events/key-events.ts',
+        sound: "const tell = (key: ByteString): void => this.tell(key, 'expired');",
+        broken: `const tell = (key) => {
+        const body = { kind: KIND_TOMBSTONE, value: new Uint8Array(0), expireAt: 0 };
+        requests.writes.write(key, body, {}, false, () => this.tell(key, 'expired'));
+      };`,
+      },
+    ],
+  },
 ];

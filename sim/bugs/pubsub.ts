@@ -40,11 +40,6 @@ export const PUBSUB_BUGS: readonly PlantedBug[] = [
     patches: [
       {
         file: 'src/node/events/expiry-watch.ts',
-        sound: 'if (versions.length > 0 || !equalBytes(context, seen!)) return 0;',
-        broken: 'if (versions.length > 0) return 0;',
-      },
-      {
-        file: 'src/node/events/expiry-watch.ts',
         sound: '.primary !== context.self',
         broken: '.primary === undefined',
       },

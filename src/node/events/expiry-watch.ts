@@ -1,61 +1,49 @@
 /**
  * Says that keys expired, soon after their time, while somebody asks for it.
  *
- * A value that expired is dead for every reader, and its row is dropped some time later, so there is no moment at which a key
- * goes. Here there is one: the first live replica of the key deletes the row, if it is still the one that expired, and who did
- * that says the event. So it is said once, whichever nodes try, and not again after a restart. The other replicas look again
- * until they see the delete: if the first one died, the next one is the first.
+ * A value that expired is dead for every reader, and its row is dropped later, so no write marks the moment. The first live replica
+ * reads the key under its policy, and notifies if the newest row is still the one that expired. It writes nothing: a delete would
+ * overwrite a renewal that the read did not see, and would make the verdict of one clock permanent.
+ *
+ * The other replicas keep the key for a few seconds, and take over if the first one fails meanwhile. They cannot know whether it had
+ * notified, so a failover may repeat an event.
  *
  * Which keys will expire is found by one walk over what this node holds, and from then on by what changes. Of many only those
  * that go first are kept in mind, and another walk finds the next ones.
  */
 
-import { type ByteString, byteString, bytesOf, equalBytes } from '../../base/bytes.ts';
+import { type ByteString, equalBytes } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { encodeContext } from '../../rows/context.ts';
 import { isHeadKey, type RowKey, rowKeySlot, rowKeyUserKey, slotStart } from '../../rows/key.ts';
-import { BODY_TOMBSTONE, isTombstone, type Row, rowExpireAt } from '../../rows/row.ts';
+import { isTombstone, type Row, rowExpireAt } from '../../rows/row.ts';
 import { versionsOfRow } from '../../rows/siblings.ts';
-import type { Program } from '../api/api.ts';
-import type { Updates } from '../requests/updates.ts';
+import type { Reads } from '../requests/reads.ts';
 import type { NodeContext } from '../shared/context.ts';
-
-const expireName = '@expire';
-
-/** Deletes a key whose value expired, if nobody wrote since: arguments are the key and the context of that value. Replies 1 if it did. */
-export const EXPIRE_PROGRAM: readonly [string, Program] = [
-  expireName,
-  {
-    keysOf: ([key]) => [byteString(key!)],
-    run(view, [key, seen]) {
-      const own = byteString(key!);
-      const { versions, context } = view.versions(own);
-      if (versions.length > 0 || !equalBytes(context, seen!)) return 0;
-      view.put(own, BODY_TOMBSTONE, true);
-      return 1;
-    },
-  },
-];
 
 /** Between two looks at the clock, milliseconds. */
 const lookMs = 100;
-/** A key that another node is to delete, or that could not be deleted, is looked at again after so long, milliseconds. */
+/** A key that another node is to report, or that could not be read, is looked at again after so long, milliseconds. */
 const againMs = 1000;
-/** It is given up so long after its time, milliseconds. */
+/** A key that could not be read is given up so long after its time, milliseconds. */
 const giveUpMs = 30_000;
+/** The other replicas keep a key for so many times `limits.silenceMaxMs`, after which a silent node no longer counts as live. */
+const takeoverSilences = 3;
 /** Rows read at a time on the walk. */
 const pageRows = 512;
 /** Of its time a node gives one part in so many to the walk. */
 const walkShare = 10;
 /** The next walk begins so long before the keys are due that the last one left out, milliseconds. */
 const walkAheadMs = 60_000;
-/** Keys that are deleted at the same time. */
+/** Keys that are read at the same time. */
 const underwayMax = 256;
 
 /** What it needs of its node: `NodeContext` has it. */
 export interface ExpiryNeeds extends Pick<NodeContext, 'self' | 'now' | 'wall'> {
+  readonly limits: Pick<NodeContext['limits'], 'silenceMaxMs'>;
+  readonly links: Pick<NodeContext['links'], 'isClockDoubted'>;
   readonly replica: Pick<NodeContext['replica'], 'held'>;
   readonly plans: { of(slot: number): { readonly primary: string | undefined } };
 }
@@ -63,10 +51,10 @@ export interface ExpiryNeeds extends Pick<NodeContext, 'self' | 'now' | 'wall'> 
 export class ExpiryWatch {
   readonly #context: ExpiryNeeds;
   readonly #storage: Pick<Storage, 'range'>;
-  readonly #updates: Pick<Updates, 'update'>;
+  readonly #reads: Pick<Reads, 'readVersions'>;
   readonly #tell: (key: ByteString) => void;
   /** What expired before that is told by nobody. */
-  readonly #since: number;
+  #since: number;
   /** When to look at a key. */
   readonly #times: Map<RowKey, number> = new Map();
   /** The least of them, or less. */
@@ -78,6 +66,10 @@ export class ExpiryWatch {
   readonly #changed: Set<RowKey> = new Set();
   /** Where the walk goes on; undefined when it is over. */
   #walkFrom: RowKey | undefined = slotStart(0);
+  /** The walk is for keys that expire from this time on: an earlier walk found the others. */
+  #walkSince = 0;
+  /** Keys that fell due during the walk, which must not find them a second time. */
+  readonly #dueInWalk: Set<RowKey> = new Set();
   #isReading = false;
   #walkAt = 0;
   #due: RowKey[] = [];
@@ -91,7 +83,7 @@ export class ExpiryWatch {
   constructor(
     context: ExpiryNeeds,
     storage: Pick<Storage, 'range'>,
-    updates: Pick<Updates, 'update'>,
+    reads: Pick<Reads, 'readVersions'>,
     tell: (key: ByteString) => void,
     keysMax = 100_000,
   ) {
@@ -99,7 +91,7 @@ export class ExpiryWatch {
     this.#trimAt = keysMax;
     this.#context = context;
     this.#storage = storage;
-    this.#updates = updates;
+    this.#reads = reads;
     this.#tell = tell;
     this.#since = context.wall();
   }
@@ -113,10 +105,25 @@ export class ExpiryWatch {
     if (now >= this.#walkAt) this.#walk(now);
     if (now < this.#lookAt) return;
     this.#lookAt = now + lookMs;
-    for (const rowKey of this.#changed) this.#note(rowKey, this.#held(rowKey));
+    const [wall, isDoubted] = [this.#context.wall(), this.#isClockDoubted()];
+    // The clock may have been ahead at the start.
+    this.#since = Math.min(this.#since, wall);
+    // Repair and moves also bring rows that expired long ago, and that another replica has reported.
+    const since = isDoubted ? 0 : wall - this.#takeoverMs;
+    for (const rowKey of this.#changed) this.#note(rowKey, this.#held(rowKey), since);
     this.#changed.clear();
+    if (isDoubted) return;
     this.#findDue();
     while (this.#due.length > 0 && this.#underway < underwayMax) this.#expire(this.#due.pop()!);
+  }
+
+  #isClockDoubted(): boolean {
+    const { links, now, wall } = this.#context;
+    return links.isClockDoubted(now(), wall());
+  }
+
+  get #takeoverMs(): number {
+    return takeoverSilences * this.#context.limits.silenceMaxMs;
   }
 
   #held(rowKey: RowKey): Row | undefined {
@@ -128,11 +135,11 @@ export class ExpiryWatch {
     }
   }
 
-  /** Notes when a row expires, if it does. */
-  #note(rowKey: RowKey, row: Row | undefined): void {
+  /** Notes when a row expires, if it does, and not before `since`. */
+  #note(rowKey: RowKey, row: Row | undefined, since = 0): void {
     const expireAt = row === undefined || isTombstone(row) ? 0 : rowExpireAt(row);
     if (expireAt <= this.#since || expireAt >= this.#until) this.#times.delete(rowKey);
-    else this.#remember(rowKey, expireAt);
+    else if (expireAt >= since) this.#remember(rowKey, expireAt);
   }
 
   #remember(rowKey: RowKey, time: number): void {
@@ -151,7 +158,9 @@ export class ExpiryWatch {
   }
 
   #walk(now: number): void {
-    if (this.#walkFrom === undefined && this.#until - this.#context.wall() < walkAheadMs) {
+    const isNeeded = this.#walkFrom === undefined && this.#until - this.#context.wall() < walkAheadMs;
+    if (isNeeded && !this.#isClockDoubted()) {
+      this.#walkSince = this.#until;
       this.#until = Number.POSITIVE_INFINITY;
       this.#walkFrom = slotStart(0);
     }
@@ -166,9 +175,12 @@ export class ExpiryWatch {
       if (error !== undefined) return;
       for (const { key, value } of entries) {
         // A row that changes meanwhile is looked at by itself.
-        if (isHeadKey(key) && rowExpireAt(value) > 0 && !this.#times.has(key)) this.#note(key, value);
+        if (!isHeadKey(key) || rowExpireAt(value) === 0 || this.#times.has(key)) continue;
+        const isReported = this.#dueInWalk.has(key) && rowExpireAt(value) <= this.#context.wall();
+        if (!isReported) this.#note(key, value, this.#walkSince);
       }
       this.#walkFrom = entries.length < pageRows ? undefined : `${entries.at(-1)!.key}\x00`;
+      if (this.#walkFrom === undefined) this.#dueInWalk.clear();
     });
   }
 
@@ -181,11 +193,12 @@ export class ExpiryWatch {
       else {
         this.#times.delete(rowKey);
         this.#due.push(rowKey);
+        if (this.#walkFrom !== undefined && this.#dueInWalk.size < this.#keysMax) this.#dueInWalk.add(rowKey);
       }
     }
   }
 
-  /** Deletes a key whose time came, if that is this node's to do. */
+  /** Reports a key whose time came, if that is this node's to do. */
   #expire(rowKey: RowKey): void {
     const context = this.#context;
     const row = this.#held(rowKey);
@@ -195,21 +208,21 @@ export class ExpiryWatch {
       this.#note(rowKey, row);
       return;
     }
-    const again = (): void => {
-      if (wall < Math.max(expireAt, this.#since) + giveUpMs) this.#remember(rowKey, wall + againMs);
+    const againWithin = (ms: number): void => {
+      if (wall < expireAt + ms) this.#remember(rowKey, wall + againMs);
     };
     if (context.plans.of(rowKeySlot(rowKey)).primary !== context.self) {
-      again();
+      againWithin(this.#takeoverMs);
       return;
     }
     const key = rowKeyUserKey(rowKey);
-    const args = [bytesOf(key), encodeContext(rowKey, versionsOfRow(row))];
+    const expired = encodeContext(rowKey, versionsOfRow(row));
     this.#underway++;
-    this.#updates.update(key, expireName, args, {}, false, (error, reply) => {
+    this.#reads.readVersions(key, {}, (_error, newest) => {
       this.#underway--;
-      if (error === undefined && Number(reply) === 1) this.#tell(key);
-      // It may be deleted after an error, and will then be found so.
-      else again();
+      if (newest?.versions.length === 0 && equalBytes(newest.context, expired)) this.#tell(key);
+      // The read failed, or found a newer row, which read repair brings here.
+      else againWithin(giveUpMs);
     });
   }
 }

@@ -38,7 +38,7 @@ import type { Policies } from '../requests/policies.ts';
 import type { Requests } from '../requests/requests.ts';
 import { isSiblingsPolicy } from '../requests/shown.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { EXPIRE_PROGRAM, ExpiryWatch } from './expiry-watch.ts';
+import { ExpiryWatch } from './expiry-watch.ts';
 
 /** The program that carries out one update and says besides whether the key is new. */
 const lookingName = '@looking';
@@ -68,7 +68,7 @@ function plainWrite([value, expireAt, kind]: readonly Uint8Array[]): ReturnType<
 
 /** The updates of a node, and with them what events need. */
 export function withEventPrograms(updates: Updates): Pick<Updates, 'get'> {
-  const own = new Map([lookingProgram(updates), EXPIRE_PROGRAM]);
+  const own = new Map([lookingProgram(updates)]);
   return { get: (name) => updates.get(name) ?? own.get(name) };
 }
 
@@ -100,7 +100,8 @@ export class KeyEvents {
     if ((this.classes & EVENTS_EXPIRED) === 0) this.#expiry = undefined;
     else if (this.#expiry === undefined) {
       const { context, storage, requests } = this.#parts;
-      this.#expiry = new ExpiryWatch(context, storage, requests.updates, (key) => this.tell(key, 'expired'));
+      const tell = (key: ByteString): void => this.tell(key, 'expired');
+      this.#expiry = new ExpiryWatch(context, storage, requests.reads, tell);
     }
   }
 

@@ -6,13 +6,17 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
+import type { Policy } from '../../../src/coordinator/policy.ts';
 import { EVENTS_NOTE, eventClassesOf, eventClassesText } from '../../../src/node/api/events.ts';
 import { type Message, TOPIC_PATTERN } from '../../../src/node/api/pubsub.ts';
 import { ExpiryWatch } from '../../../src/node/events/expiry-watch.ts';
-import type { Updates } from '../../../src/node/requests/updates.ts';
+import type { Reads } from '../../../src/node/requests/reads.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
+import { slotOf } from '../../../src/ring/slots.ts';
+import { encodeContext } from '../../../src/rows/context.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { encodeRow, type RowBody } from '../../../src/rows/row.ts';
+import { versionsOfRow } from '../../../src/rows/siblings.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCluster, textBody } from '../../support/pumped-cluster.ts';
 
@@ -113,6 +117,8 @@ function watched(
     self: 'n1',
     now: () => now,
     wall: () => now,
+    limits: { silenceMaxMs: 1000 },
+    links: { isClockDoubted: () => false },
     replica: { held: (rowKey: string) => rows.get(rowKey) },
     plans: { of: () => ({ primary: 'n1' }) },
   };
@@ -125,14 +131,15 @@ function watched(
       );
     },
   };
-  const update: Updates['update'] = (key, _operation, _args, _options, _forwarded, done) => {
-    done(undefined, rows.delete(rowKeyOf(key)) ? 1 : 0, undefined);
+  const readVersions: Reads['readVersions'] = (key, _options, done) => {
+    const rowKey = rowKeyOf(key);
+    done(undefined, { versions: [], context: encodeContext(rowKey, versionsOfRow(rows.get(rowKey))) });
   };
   const start = now;
   const watch = new ExpiryWatch(
     context,
     storage,
-    { update },
+    { readVersions },
     (key) => told.push([key, now - start]),
     keysMax,
   );
@@ -202,7 +209,7 @@ describe('that a key expired', () => {
     }
   });
 
-  test('would be told by each replica, were it not for who deletes it', async () => {
+  test('would be told by each replica, if each took itself for the first', async () => {
     const cluster = new PumpedCluster(await nodesWith('expiry-told-by-all'));
     ask(cluster, 'n1', 'Ex');
     const heard = hearer(cluster, 'n1');
@@ -222,6 +229,98 @@ describe('that a key expired', () => {
     const heard = hearer(cluster, 'n2');
     cluster.advance(8000, 50);
     assert.deepEqual(expired(heard), [ofA]);
+    cluster.finish();
+  });
+});
+
+describe('an expiry notification', () => {
+  const policies = {
+    'R=2 W=2': { r: 2, w: 2, strict: false },
+    'R=1 W=1': { r: 1, w: 1, strict: false },
+    siblings: { r: 1, w: 1, strict: false, conflicts: 'siblings' },
+    linearizable: { r: 2, w: 2, strict: true },
+  } as const;
+
+  /** The key after a renewal that its first replica missed. With six nodes, that replica has fallback nodes for a quorum. */
+  async function afterRenewal(policy: Policy, bug?: string): Promise<string | undefined> {
+    const cluster = new PumpedCluster({ nodes: 6, policy, ...(await nodesWith(bug)) });
+    const key = cluster.keyOf('n1');
+    const others = cluster.table.preferenceList(slotOf(key)).slice(1);
+    ask(cluster, 'n1', 'Ex');
+    put(cluster, 'n1', key, 4000);
+    for (const one of cluster.ids.filter((id) => !others.includes(id))) {
+      for (const other of others) {
+        cluster.cut(one, other);
+        cluster.cut(other, one);
+      }
+    }
+    cluster.advance(2000, 50);
+    put(cluster, others[0]!, key, 3_600_000);
+    cluster.advance(4000, 50);
+    cluster.healAll();
+    cluster.advance(5000, 50);
+    const value = cluster.mustRead('n1', key);
+    cluster.finish();
+    return value;
+  }
+
+  for (const [name, policy] of Object.entries(policies)) {
+    test(`keeps a key that was renewed across a network partition: ${name}`, async () => {
+      assert.equal(await afterRenewal(policy), 'x');
+    });
+  }
+
+  test('that deletes the key loses the renewal', async () => {
+    assert.equal(await afterRenewal(policies['R=2 W=2'], 'expiry-deletes-renewal'), undefined);
+  });
+
+  for (const [name, policy] of Object.entries(policies)) {
+    test(`waits for the right time when one clock is a day ahead for some seconds: ${name}`, () => {
+      const cluster = new PumpedCluster({ policy });
+      const key = cluster.keyOf('n1');
+      ask(cluster, 'n1', 'Ex');
+      const heard = hearer(cluster, 'n2');
+      put(cluster, 'n2', key, 15_000);
+      cluster.advance(1000, 50);
+      cluster.seat('n1').clock.wallMs += 86_400_000;
+      cluster.advance(4000, 50);
+      cluster.seat('n1').clock.wallMs -= 86_400_000;
+      cluster.advance(4000, 50);
+      assert.deepEqual(heard, []);
+      for (const id of cluster.ids) assert.equal(cluster.mustRead(id, key), 'x');
+      cluster.advance(12_000, 50);
+      assert.deepEqual(heard, [`__keyevent@0__:expired ${key}`]);
+      cluster.finish();
+    });
+  }
+
+  test('is not sent for a key whose renewal only the other replicas hold', () => {
+    const cluster = new PumpedCluster({ limits: { repairShareMax: 0 } });
+    const key = cluster.keyOf('n1');
+    ask(cluster, 'n1', 'Ex');
+    const heard = hearer(cluster, 'n1');
+    put(cluster, 'n1', key, 2000);
+    const old = cluster.stored('n1', key)!;
+    put(cluster, 'n2', key, 60_000);
+    cluster.seat('n1').storage.entries.set(rowKeyOf(key), old);
+    cluster.advance(5000, 50);
+    assert.deepEqual(heard, []);
+    cluster.finish();
+  });
+
+  test('is not repeated by a first replica that receives the expired row late', () => {
+    const cluster = new PumpedCluster();
+    const key = cluster.keyOf('n1');
+    ask(cluster, 'n1', 'Ex');
+    const heard = hearer(cluster, 'n2');
+    cluster.isolate('n1');
+    cluster.advance(2000, 50);
+    put(cluster, 'n2', key, 1000);
+    cluster.advance(6000, 50);
+    cluster.healAll();
+    cluster.advance(10_000, 50);
+    assert.notEqual(cluster.stored('n1', key), undefined);
+    assert.deepEqual(heard, [`__keyevent@0__:expired ${key}`]);
     cluster.finish();
   });
 });
