@@ -34,8 +34,10 @@ if (!existsSync(cli)) {
   );
   process.exitCode = 1;
 } else if (major > 22 || (major === 22 && minor >= 18)) {
-  if (beginsAgain)
-    process.execve?.(process.execPath, [process.execPath, ...process.execArgv, ...process.argv.slice(1)]);
+  // The flag is an argument too, so the new process never restarts, whatever becomes of its environment.
+  const argv = [process.execPath, young, ...process.execArgv, ...process.argv.slice(1)];
+  // Before Node.js 22.21.1 and 24.10 the default environment of execve is empty.
+  if (beginsAgain) process.execve?.(process.execPath, argv, { ...process.env });
   // Each by its name: the second is what the manifest says of this package's own built files.
   if (url === source) await import('./cli.ts');
   else await import('dure/cli');

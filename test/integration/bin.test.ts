@@ -1,0 +1,66 @@
+/** `dure start` restarts itself once with a V8 flag (`src/main/bin.mjs`): it must keep its environment and never loop. */
+
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, describe, it } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { run } from '../support/process.ts';
+
+const bin = fileURLToPath(new URL('../../src/main/bin.mjs', import.meta.url));
+/** The oldest release that runs Dure. Its `process.execve` passes no environment by default. */
+const oldest = '22.18.0';
+
+/** Node.js flags that report each restart, end a loop, and pass `environment` (JavaScript) to the real `execve`. */
+function withExecve(environment: string): string[] {
+  const program = `
+    import { writeSync } from 'node:fs';
+    const { execve } = process;
+    process.execve = (path, argv, given) => {
+      if (argv.includes('--title=restarted')) process.exit(99);
+      writeSync(1, 'restart');
+      execve(path, [path, '--title=restarted', ...argv.slice(1)], ${environment});
+    };`;
+  return ['--import', `data:text/javascript,${encodeURIComponent(program)}`];
+}
+
+describe('the restart of dure start', { skip: process.platform === 'win32' }, () => {
+  const directory = mkdtempSync(join(tmpdir(), 'dure-bin-'));
+  after(() => rmSync(directory, { recursive: true, maxRetries: 3 }));
+
+  /** Starts with one mistake in a flag and one in a variable, so that it ends at once and shows what it received. */
+  async function restartsOnce(node: readonly string[]): Promise<string> {
+    const env = { NODE_OPTIONS: '', DURE_REPLICAS: 'many' };
+    const { code, stdout, stderr } = await run([...node, bin, 'start', '--partitions', '3'], {
+      env,
+      cwd: directory,
+    });
+    assert.deepEqual({ code, stdout }, { code: 2, stdout: 'restart' }, stderr);
+    assert.match(stderr, /--partitions/);
+    return stderr;
+  }
+
+  it('keeps the environment where the default of execve is an empty one', async () => {
+    assert.match(await restartsOnce([process.execPath, ...withExecve('given ?? {}')]), /DURE_REPLICAS/);
+  });
+
+  it('happens only once even if the environment is lost', async () => {
+    await restartsOnce([process.execPath, ...withExecve('{}')]);
+  });
+
+  it(`works on Node.js ${oldest}, where the directory lock prints no warning`, async (context) => {
+    const name = `node-${process.platform}-${process.arch}`;
+    const fetch = `npm pack --silent --prefer-offline --fetch-retries=0 ${name}@${oldest} && tar xzf *.tgz package/bin/node`;
+    if ((await run(['/bin/sh', '-c', fetch], { cwd: directory })).code !== 0) {
+      context.skip(`NO NODE.JS ${oldest} FROM NPM`);
+      return;
+    }
+    const node = join(directory, 'package', 'bin', 'node');
+    assert.match(await restartsOnce([node, ...withExecve('given')]), /DURE_REPLICAS/);
+    const lock = new URL('../../src/main/directory-lock.ts', import.meta.url);
+    const program = `import('${lock}').then(({ lockDirectory }) => lockDirectory('data')())`;
+    const { code, stderr } = await run([node, '--eval', program], { cwd: directory });
+    assert.deepEqual({ code, stderr }, { code: 0, stderr: '' });
+  });
+});
