@@ -6,7 +6,7 @@
 import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { SETTINGS, type SettingInfo } from './config-schema.ts';
-import { decodedText, readYaml, withoutLineEnd } from './config-text.ts';
+import { decodedText, isEmptyValue, readYaml, withoutLineEnd } from './config-text.ts';
 
 /** A problem of a configuration: where (`node.yaml:12 storage.engine`), and what was expected. */
 export interface Problem {
@@ -54,7 +54,7 @@ export function gather(sources: Sources): Gathered {
     const value = readText(info, text);
     if (value instanceof Error) problems.push({ where: name, message: value.message });
     // `dure dev` writes it into a file that lies elsewhere.
-    else if (info.path === 'passwordFile' && text !== '') assign(tree, info.path, resolve(text));
+    else if (info.path === 'passwordFile' && !isEmptyValue(text)) assign(tree, info.path, resolve(text));
     else assign(tree, info.path, value);
     overridden.set(info.path, name);
   };

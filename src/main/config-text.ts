@@ -56,6 +56,11 @@ export function withoutLineEnd(text: string): string {
   return text.replace(/[\r\n]+$/, '');
 }
 
+/** Null or blank. Docker passes the quotes of `NAME=""` in an environment file on as the value. */
+export function isEmptyValue(value: unknown): boolean {
+  return value === null || (typeof value === 'string' && ['', '""', "''"].includes(value.trim()));
+}
+
 /** Why a text may not be YAML, where the parser only sees what follows from it. */
 const causes: readonly (readonly [pattern: RegExp, message: string])[] = [
   [/^ *\t[ \t]*[^\s#]/m, 'the line is indented with a tab; YAML takes only spaces there'],

@@ -25,6 +25,7 @@ import {
   readTree,
   type StorageConfig,
 } from './config-schema.ts';
+import { emptySecuritySettings } from './config-security.ts';
 import { type Gathered, gather, type Problem, type Sources, suggestion } from './config-sources.ts';
 import { decodedText, withoutLineEnd } from './config-text.ts';
 import { checkTls, type PeerFiles, peerFilesOf, type TlsFiles, tlsFilesOf } from './config-tls.ts';
@@ -94,11 +95,14 @@ export function loadConfig(sources: Sources): Loaded {
     problems.push({ where: gathered.whereOf(path), message });
   });
   const password = passwordOf(values, gathered, sources, problems);
+  const empty = emptySecuritySettings(gathered, sources.file);
+  // One message for each place: other problems there follow from the empty value.
+  const all = [...empty, ...problems.filter(({ where }) => !empty.some((each) => each.where === where))];
   const config =
-    problems.length === 0
+    all.length === 0
       ? { ...complete({ ...(values as RawConfig), password }, members!, gathered, sources), joinToken: token }
       : undefined;
-  return { config, problems, warnings };
+  return { config, problems: all, warnings };
 }
 
 /** A token is as good as the addresses in it, and says the name of the cluster. */

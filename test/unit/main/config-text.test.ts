@@ -168,8 +168,7 @@ describe('variables and secrets', () => {
       /:2 passwordFile: there is a password too/,
     );
     assert.match(bad(load(`passwordFile: nowhere\n`)), /passwordFile: the file cannot be read: ENOENT/);
-    for (const content of ['', '\n', 'a\nb\n']) {
-      assert.match(bad(load(`passwordFile: ${file(content)}\n`)), /expected one line of text/);
-    }
+    for (const content of ['', '\n']) assert.match(bad(load(`passwordFile: ${file(content)}\n`)), /is empty/);
+    assert.match(bad(load(`passwordFile: ${file('a\nb\n')}\n`)), /expected one line of text/);
   });
 });

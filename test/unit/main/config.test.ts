@@ -83,7 +83,6 @@ policies:
   - {prefix: "cache:", database: 3, policy: PC/EC}
 storage: {engine: memory, memoryBytesMax: 64mb, evictionPolicy: lru, syncIntervalMs: 2s}
 limits: {requestTimeoutMs: 250ms, pairBytesMax: 1MiB}
-password:
 `),
     });
     assert.equal(config.self.respPort, 6372);
