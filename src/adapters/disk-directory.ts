@@ -26,6 +26,7 @@ import { join } from 'node:path';
 import { assert } from '../base/assert.ts';
 import { CodedError } from '../base/errors.ts';
 import type { Disk, DiskDone, DiskFile } from '../ports/disk.ts';
+import { PRIVATE_FILE } from './private-files.ts';
 
 /** A write that takes longer was held back by the system; one to memory takes a few microseconds. */
 const slowMsDefault = 20;
@@ -82,7 +83,11 @@ export class DirectoryDisk implements Disk {
 
   #file(name: string, flags: string): DiskFile {
     const path = join(this.#directory, name);
-    return this.#try('open', name, () => new DirectoryFile(path, openSync(path, flags), this.#slowMs));
+    return this.#try(
+      'open',
+      name,
+      () => new DirectoryFile(path, openSync(path, flags, PRIVATE_FILE), this.#slowMs),
+    );
   }
 
   #try<T>(what: string, name: string, run: () => T): T {

@@ -18,13 +18,14 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname } from 'node:path';
+import { PRIVATE_FILE } from './private-files.ts';
 
 /**
  * Writes a file whole or not at all; what it replaces stays until it is durable.
  * @param mode who may read it; also if the file was there with another one
  * @throws the system's error
  */
-export function writeDurably(path: string, text: string, mode = 0o644): void {
+export function writeDurably(path: string, text: string, mode: number = PRIVATE_FILE): void {
   const fresh = `${path}.new`;
   // One that was left behind would keep its mode.
   rmSync(fresh, { force: true });

@@ -14,6 +14,7 @@ import { closeSync, fsyncSync, openSync, readFileSync, writeSync } from 'node:fs
 import { uptime } from 'node:os';
 import { join } from 'node:path';
 import { syncPath } from './durable-file.ts';
+import { PRIVATE_FILE } from './private-files.ts';
 
 const bootIdPath = '/proc/sys/kernel/random/boot_id';
 const atWork = 'at-work';
@@ -75,7 +76,7 @@ export class MachineMark {
     const isNeeded = isAtWork || this.#text.startsWith(atWork);
     if (!isNeeded || text === this.#text) return;
     // In place, since there may be no space, and of one length: a torn write leaves one or the other, or what means nothing.
-    closeSync(openSync(markPath(this.#directory), 'a'));
+    closeSync(openSync(markPath(this.#directory), 'a', PRIVATE_FILE));
     const handle = openSync(markPath(this.#directory), 'r+');
     try {
       writeSync(handle, text.padEnd(63).concat('\n'), 0);

@@ -5,7 +5,6 @@
  * of durability `interval`, of which the files tell nothing (`machine-mark.ts`).
  */
 
-import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { CodedError } from '../base/errors.ts';
 import { EngineStorage } from '../engine/storage.ts';
@@ -16,6 +15,7 @@ import { syncPath } from './durable-file.ts';
 import { engineParts } from './engine-parts.ts';
 import { clearLoss, type Loss, readLoss, writeLoss } from './loss-note.ts';
 import { MachineMark } from './machine-mark.ts';
+import { makePrivateDirectory } from './private-files.ts';
 import { ThreadWorker } from './thread-worker.ts';
 
 export interface DiskStorageOptions {
@@ -52,7 +52,7 @@ export class DiskStorage extends EngineStorage {
    */
   constructor(dataDir: string, options: DiskStorageOptions) {
     const directory = storeDirectory(dataDir);
-    mkdirSync(directory, { recursive: true });
+    makePrivateDirectory(directory);
     syncPath(directory);
     super({
       ...options,

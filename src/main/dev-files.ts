@@ -11,10 +11,11 @@
  * ```
  */
 
-import { mkdirSync, readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse, stringify } from 'yaml';
 import { writeDurably } from '../adapters/durable-file.ts';
+import { makePrivateDirectory } from '../adapters/private-files.ts';
 import type { MemberConfig } from './config-schema.ts';
 import { notedMembers } from './identity-file.ts';
 
@@ -128,7 +129,7 @@ export function writeClusterFile(dataDir: string, file: ClusterFile): void {
 }
 
 /** What `dure dev` itself puts into its folder. */
-const ownNames = /^(n\d{1,3}|lock(\.\d+)?|cluster\.json(\.new)?|peers)$/;
+const ownNames = /^(n\d{1,3}|lock(\.db|\.new|\.\d+)?|cluster\.json(\.new)?|peers)$/;
 
 /**
  * Keeps the folder out of version control: it holds data, and perhaps a password. Not one that holds anything else, be it
@@ -150,10 +151,9 @@ export function writeNodeFile(
   settings: Readonly<Record<string, unknown>>,
 ): string {
   const directory = join(dataDir, nodeId);
-  mkdirSync(directory, { recursive: true });
+  makePrivateDirectory(directory);
   const path = join(directory, 'node.yaml');
   const tree = { nodeId, dataDir: 'data', ...settings, members };
-  // It may hold a password.
-  writeDurably(path, heading + stringify(tree), 0o600);
+  writeDurably(path, heading + stringify(tree));
   return path;
 }

@@ -8,6 +8,7 @@
 import { existsSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { PRIVATE_FILE } from '../adapters/private-files.ts';
 import { dataOf, readClusterFile } from './dev-files.ts';
 import { lockOwner } from './directory-lock.ts';
 import { EXIT } from './exit-codes.ts';
@@ -56,7 +57,7 @@ export async function runDevRestart(id: string, dataDir: string): Promise<number
   }
   if (!ids.includes(id)) return fault(`there is no node ${id} in ${dataDir}; there are ${ids.join(', ')}.`);
   const [request, taken] = [requestOf(dataDir, id), takenOf(dataDir, id)];
-  writeFileSync(request, '');
+  writeFileSync(request, '', { mode: PRIVATE_FILE });
   const deadline = performance.now() + answerMsMax;
   while (existsSync(request) || existsSync(taken)) {
     if (lockOwner(dataDir) !== foreman || performance.now() > deadline) {

@@ -5,13 +5,14 @@
  * set aside for an empty one. A lone node does not start without rows it had promised to keep, until that is accepted.
  */
 
-import { existsSync, mkdirSync, readdirSync, renameSync } from 'node:fs';
+import { existsSync, readdirSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { isKey } from '../adapters/counted-rows.ts';
 import { syncPath } from '../adapters/durable-file.ts';
 import { convert } from '../adapters/leveldb/convert.ts';
 import { hasLevelDb, LEVELDB_FILES, LevelDbReader, levelDbDirectory } from '../adapters/leveldb/database.ts';
 import { readLoss, writeLoss } from '../adapters/loss-note.ts';
+import { makePrivateDirectory, restrictDataDirectory } from '../adapters/private-files.ts';
 import { DiskStorage, storeDirectory } from '../adapters/storage-disk.ts';
 import { MemoryStorage } from '../adapters/storage-memory.ts';
 import { CodedError } from '../base/errors.ts';
@@ -92,6 +93,8 @@ async function convertIfEarlier(parts: StorageParts): Promise<void> {
       throw isDamaged && !isReplaceable ? lossError(config, error.message) : error;
     } finally {
       await database.close();
+      // LevelDB creates files when it opens a database, with a mode of its own.
+      restrictDataDirectory(dataDir);
     }
   }
   const identity = readIdentity(config);
@@ -112,7 +115,7 @@ function stamp(): string {
 /** A database that cannot be used: it is kept, and an empty one takes its place. */
 export function setAside({ dataDir }: NodeConfig, log: Log, damage: string): void {
   const keptIn = join(dataDir, `damaged-${stamp()}`);
-  mkdirSync(keptIn);
+  makePrivateDirectory(keptIn);
   // First of all: a crash half way must not leave a directory that looks new.
   writeLoss(dataDir, { isCertain: true, words: damage });
   const names = readdirSync(dataDir);

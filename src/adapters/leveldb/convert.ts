@@ -5,7 +5,7 @@
  * the earlier release has written past is begun anew. It gets its place when it is whole.
  */
 
-import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, statfsSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, renameSync, rmSync, statfsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { CodedError } from '../../base/errors.ts';
 import type { IsCounted } from '../../engine/flush.ts';
@@ -17,6 +17,7 @@ import { blockCompression } from '../block-compression.ts';
 import { DirectoryDisk } from '../disk-directory.ts';
 import { syncPath } from '../durable-file.ts';
 import { writeLoss } from '../loss-note.ts';
+import { makePrivateDirectory } from '../private-files.ts';
 import { storeDirectory } from '../storage-disk.ts';
 import { LEVELDB_FILES, type LevelDbReader, levelDbDirectory } from './database.ts';
 
@@ -56,7 +57,7 @@ export async function convert(options: ConvertOptions): Promise<void> {
     return bavail * bsize;
   };
   const isBegun = existsSync(draft);
-  mkdirSync(draft, { recursive: true });
+  makePrivateDirectory(draft);
   if (bytesFree() + bytesOf(draft) < bytes) throw noSpace(rows, bytes, draft);
   const began = performance.now();
   let toldAt = began;
