@@ -11,6 +11,7 @@ import { registerHooks } from 'node:module';
 import { AGREEMENT_BUGS } from './agreement.ts';
 import { CLIENT_BUGS } from './client.ts';
 import { COLLECTION_BUGS } from './collections.ts';
+import { COMMAND_BUGS } from './commands.ts';
 import { ENGINE_BUGS } from './engine.ts';
 import { HINT_BUGS } from './hints.ts';
 import { MEMBER_BUGS } from './members.ts';
@@ -39,6 +40,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   ...AGREEMENT_BUGS,
   ...ENGINE_BUGS,
   ...CLIENT_BUGS,
+  ...COMMAND_BUGS,
 ];
 
 const root = new URL('../../', import.meta.url).href;

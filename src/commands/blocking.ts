@@ -6,7 +6,6 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../base/bytes.ts';
-import { CodedError } from '../base/errors.ts';
 import type { CollectionDone } from '../node/api/api.ts';
 import { formatDouble, parseDouble } from '../resp/number.ts';
 import { type DoubleReply, ErrorReply, NULL_ARRAY, type RespValue } from '../resp/value.ts';
@@ -14,12 +13,13 @@ import { slotOf } from '../ring/slots.ts';
 import { KIND_LIST, KIND_SORTED_SET, KIND_STREAM } from '../rows/names.ts';
 import { refuse } from './arguments.ts';
 import { expectFewKeys } from './collections.ts';
-import { Call, type CallRunner, type Handler, type HandlerTable } from './command.ts';
+import type { Call, Handler, HandlerTable } from './command.ts';
 import { storedKeysOf } from './keys-of.ts';
 import { mpopOf, popFirst, sideOf } from './lists.ts';
 import { refusalByRights } from './permission.ts';
 import type { Side } from './positions.ts';
-import { CommandError, errorReply, replyOfError } from './replies.ts';
+import { errorReply } from './replies.ts';
+import { performWith } from './requests.ts';
 import { popQueryOf } from './sorted-sets.ts';
 
 const errorTimeout = errorReply('ERR timeout is not a float or out of range');
@@ -62,24 +62,9 @@ function timeoutOf(bytes: Uint8Array, wall: number): number {
 
 /** Carries out a plain command in the place of a call, and gives its reply. */
 export function perform(call: Call, args: Trial, done: (reply: RespValue) => void): void {
-  const { context, data, session } = call;
-  const finish = (own: Call, reply: RespValue | undefined): void => {
-    own.replied = true;
-    done(reply ?? null);
-  };
-  const runner: CallRunner = { context, data, finish, run: () => {} };
-  const options = call.isOverridden ? call.requestOptions : undefined;
-  const command = context.table.find(args[0]!)!;
-  const keys = storedKeysOf(command, args, session.database);
-  const own = new Call(runner, session, command, args, keys, options, () => {});
-  try {
-    command.handler!(own);
-  } catch (error) {
-    if (own.replied) throw error;
-    if (error instanceof CommandError) own.reply(error.reply);
-    else if (error instanceof CodedError) own.reply(replyOfError(error));
-    else throw error;
-  }
+  const command = call.context.table.find(args[0]!)!;
+  const keys = storedKeysOf(command, args, call.session.database);
+  performWith(call, command.handler!, done, { command, args, keys });
 }
 
 function isNothing(reply: RespValue): boolean {

@@ -7,12 +7,12 @@ import type { ByteString } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
 import type { CollectionDone } from '../node/api/api.ts';
 import type { RespValue } from '../resp/value.ts';
-import { slotOf } from '../ring/slots.ts';
 import type { Collection } from '../rows/collection.ts';
 import type { Values } from '../rows/values.ts';
 import { refuse } from './arguments.ts';
 import { tellChanges } from './collection-events.ts';
 import type { Call, Handler } from './command.ts';
+import { areOfOneSlot } from './key-groups.ts';
 import { CommandError, errorReply } from './replies.ts';
 import { ERROR_WRONG_TYPE, gather } from './requests.ts';
 import { performTogether } from './transactions.ts';
@@ -123,12 +123,6 @@ export function writingAny(run: CollectionRun): Handler {
     if (!areOfOneSlot(call.keys)) refuse(errorCrossSlot);
     performTogether([call]);
   };
-}
-
-export function areOfOneSlot(keys: readonly ByteString[]): boolean {
-  if (keys.length < 2) return true;
-  const slot = slotOf(keys[0]!);
-  return keys.every((key) => slotOf(key) === slot);
 }
 
 function answer(call: Call, collections: readonly Collection[], run: CollectionRun): void {

@@ -179,6 +179,9 @@ export interface CallRunner {
   finish(call: Call, reply: RespValue | undefined): void;
 }
 
+/** See `Call.barrier`. */
+const concurrentKeysMax = 128;
+
 /** One run of one command. */
 export class Call implements Footprint {
   readonly #runner: CallRunner;
@@ -213,7 +216,9 @@ export class Call implements Footprint {
     this.command = command;
     this.args = args;
     this.keys = keys;
-    this.mode = args.length > command.plainArguments ? 'update' : command.mode;
+    // A blind write of several keys may run as a program, which later writes must not overtake.
+    const isUpdate = args.length > command.plainArguments || (command.mode === 'write' && keys.length > 1);
+    this.mode = isUpdate ? 'update' : command.mode;
     this.#override = override;
     this.complete = complete;
   }
@@ -222,10 +227,15 @@ export class Call implements Footprint {
     return this.#runner.context;
   }
 
-  /** What may have keys and names none may use any. */
+  /**
+   * What may have keys and names none may use any. A command of many keys of one slot runs alone too: a pipeline of such programs
+   * would queue more work at their coordinator than it can do before their deadlines.
+   */
   get barrier(): boolean {
+    const { keys } = this;
     const { barrier, spec } = this.command;
-    return barrier || (this.keys.length === 0 && spec.keys?.countAt !== undefined);
+    if (keys.length > concurrentKeysMax && slotOf(keys[0]!) === slotOf(keys.at(-1)!)) return true;
+    return barrier || (keys.length === 0 && spec.keys?.countAt !== undefined);
   }
 
   get afterWrites(): boolean {

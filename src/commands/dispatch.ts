@@ -35,6 +35,7 @@ import type { ServerFacts } from './facts.ts';
 import { HANDLERS, INSTANTS } from './handlers.ts';
 import { databaseNamed, keysOf, refusalOfKey, storedKeysOf } from './keys-of.ts';
 import type { Footprint } from './lane.ts';
+import { mayShareProgram, VALUE_GROUPS } from './multi-key.ts';
 import { isPermitted, refusalByRights } from './permission.ts';
 import { PolicyPrefix, prefixArgumentsMin } from './policy-prefix.ts';
 import { refusalOfListener } from './pubsub.ts';
@@ -281,17 +282,14 @@ export class Dispatcher implements CallRunner {
     }
   }
 
-  /**
-   * Carries out an update as a program where that is worth it: one of several keys of a slot, so that it is done whole; or one
-   * behind which others of the same slot wait in the pipeline, so that all of them take one round trip.
-   */
+  /** Runs an update as one program with the commands of its slot that wait behind it in the pipeline: all take one round trip. */
   #runTogether(call: Call): boolean {
     const { keys, node, session } = call;
-    if (keys.length === 1 && session.lane.waiting === 0) return false;
+    if (session.lane.waiting === 0) return false;
     const slot = slotOf(keys[0]!);
     if (!isOfSlot(call, slot) || !node.takesPrograms(keys[0]!)) return false;
     const others = this.#takeFollowers(call, slot);
-    if (others.length === 0 && (keys.length === 1 || isScript(call))) return false;
+    if (others.length === 0) return false;
     performTogether([call, ...others]);
     return true;
   }
@@ -300,12 +298,13 @@ export class Dispatcher implements CallRunner {
   #takeFollowers(call: Call, slot: number): readonly Call[] {
     const { session } = call;
     // What is read in passing would not be tracked.
-    if (session.lane.waiting === 0 || session.tracking !== undefined) return [];
+    if (session.tracking !== undefined || !mayShareProgram(call)) return [];
     let bytes = bytesOfArguments(call);
     let scripts = isScript(call) ? 1 : 0;
     const joins = (next: Footprint): boolean => {
       if (!(next instanceof Call) || next.keys.length === 0 || !isOfSlot(next, slot)) return false;
       if ((!isUpdate(next) && !isPlainRead(next) && !isScript(next)) || !isPermitted(next)) return false;
+      if (!mayShareProgram(next)) return false;
       bytes += bytesOfArguments(next);
       if (isScript(next)) scripts++;
       return bytes <= TRANSACTION_BYTES_MAX && scripts <= scriptsTogetherMax;
@@ -412,16 +411,10 @@ function forbidden(call: Call): ErrorReply | undefined {
   return abortedBy(refusal);
 }
 
-/** Groups of commands that work on what their keys hold. */
-const ofValues: ReadonlySet<string> = new Set([
-  ...['string', 'generic', 'hash', 'list', 'set', 'sorted-set', 'stream'],
-  ...['bitmap', 'hyperloglog', 'geo'],
-]);
-
-/** Whether a command is a read-modify-write that a program can carry out as it is. */
+/** Whether a command is a read-modify-write that can share a program with others. A program has one policy, so not under `DURE.WITH`. */
 function isUpdate(call: Call): boolean {
   const { mode, barrier, isOverridden, command } = call;
-  return mode === 'update' && !barrier && !isOverridden && ofValues.has(command.spec.group);
+  return mode === 'update' && !barrier && !isOverridden && VALUE_GROUPS.has(command.spec.group);
 }
 
 /** Whether it runs a script or function that says which keys it uses. */
@@ -445,7 +438,7 @@ function noteKeys(activity: Activity, { keys, command }: Call): void {
 
 /** Whether it reads the value of a key, or what is known of it in the row. */
 function isPlainRead({ command, mode, isOverridden }: Call): boolean {
-  const isOfValue = ofValues.has(command.spec.group) && !command.fullName.includes('|');
+  const isOfValue = VALUE_GROUPS.has(command.spec.group) && !command.fullName.includes('|');
   return mode === 'read' && !isOverridden && !command.barrier && isOfValue;
 }
 

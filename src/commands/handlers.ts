@@ -26,6 +26,7 @@ import { KEYS_HANDLERS } from './keys.ts';
 import { LCS_HANDLERS } from './lcs.ts';
 import { LISTS_HANDLERS } from './lists.ts';
 import { MONITORING_HANDLERS } from './monitoring.ts';
+import { atomically } from './multi-key.ts';
 import { OBJECT_HANDLERS } from './object.ts';
 import { POLICY_HANDLERS } from './policy.ts';
 import { PUBSUB_HANDLERS } from './pubsub.ts';
@@ -41,6 +42,7 @@ import { STREAM_GROUPS_HANDLERS } from './stream-groups.ts';
 import { STREAM_READS_HANDLERS } from './stream-reads.ts';
 import { STREAMS_HANDLERS } from './streams.ts';
 import { getNow, STRINGS_HANDLERS, setNow } from './strings.ts';
+import { COMMANDS } from './table.ts';
 import { TOPOLOGY_HANDLERS } from './topology.ts';
 import { TRANSACTIONS_HANDLERS } from './transactions.ts';
 
@@ -87,8 +89,12 @@ const families: readonly HandlerTable[] = [
   HELP_HANDLERS,
 ];
 
+const specs = new Map(COMMANDS.map((spec) => [spec.name, spec]));
+
 export const HANDLERS: ReadonlyMap<string, Handler> = new Map(
-  families.flatMap((family) => Object.entries(family)),
+  families
+    .flatMap((family) => Object.entries(family))
+    .map(([name, handler]) => [name, specs.has(name) ? atomically(specs.get(name)!, handler) : handler]),
 );
 
 /** The commands worth a short cut. */

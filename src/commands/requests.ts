@@ -10,8 +10,8 @@ import { UpdateError } from '../node/api/api.ts';
 import { ErrorReply, OK, type RespValue } from '../resp/value.ts';
 import type { Collection } from '../rows/collection.ts';
 import { KIND_STRING, type Row, type RowBody, rowKind, rowValue } from '../rows/row.ts';
-import type { Call } from './command.ts';
-import { errorReply, replyOfError } from './replies.ts';
+import { Call, type CallRunner, type Handler } from './command.ts';
+import { CommandError, errorReply, replyOfError } from './replies.ts';
 import { WRONG_TYPE } from './updates.ts';
 
 export const ERROR_WRONG_TYPE: ErrorReply = errorReply(WRONG_TYPE);
@@ -148,6 +148,35 @@ export function oneOrZero(reply: UpdateReply): RespValue {
   return reply === null ? 0 : 1;
 }
 
+/**
+ * Runs a handler on behalf of a call, and gives its reply to `done` and not to the client.
+ * @param own the command, arguments or keys, where they differ from those of the call
+ */
+export function performWith(
+  call: Call,
+  handler: Handler,
+  done: (reply: RespValue) => void,
+  own: Partial<Pick<Call, 'command' | 'args' | 'keys'>> = {},
+): void {
+  const { context, data, session } = call;
+  const { command = call.command, args = call.args, keys = call.keys } = own;
+  const finish = (finished: Call, reply: RespValue | undefined): void => {
+    finished.replied = true;
+    done(reply ?? null);
+  };
+  const runner: CallRunner = { context, data, finish, run: () => {} };
+  const options = call.isOverridden ? call.requestOptions : undefined;
+  const inner = new Call(runner, session, command, args, keys, options, () => {});
+  try {
+    handler(inner);
+  } catch (error) {
+    if (inner.replied) throw error;
+    if (error instanceof CommandError) inner.reply(error.reply);
+    else if (error instanceof CodedError) inner.reply(replyOfError(error));
+    else throw error;
+  }
+}
+
 /** How many parts of one command are under way at once, so that one client cannot take all there are. */
 const partsMax = 256;
 
@@ -160,6 +189,7 @@ export function gather<T>(
   keys: readonly ByteString[],
   ask: (key: ByteString, index: number, done: (error: CodedError | undefined, result: T) => void) => void,
   then: (results: readonly T[]) => void,
+  inFlightMax: number = partsMax,
 ): void {
   const results: T[] = new Array(keys.length);
   const errors: CodedError[] = [];
@@ -170,7 +200,7 @@ export function gather<T>(
     // Answers may come at once: this loop, and not the stack, goes on then.
     if (beginning) return;
     beginning = true;
-    while (begun < keys.length && begun - ended < partsMax && errors.length === 0) {
+    while (begun < keys.length && begun - ended < inFlightMax && errors.length === 0) {
       const index = begun++;
       ask(keys[index]!, index, (error, result) => {
         if (error !== undefined) errors.push(error);
@@ -188,8 +218,12 @@ export function gather<T>(
 }
 
 /** All values are in memory before the first is sent: far more than a client may be sent at once. */
-const valuesBytesMax = 512 * 1024 * 1024;
-const tooMuch = `the values are more than ${valuesBytesMax} bytes together; ask for less at a time`;
+export const VALUES_BYTES_MAX: number = 512 * 1024 * 1024;
+export const ERROR_TOO_MANY_VALUES: CodedError = new CodedError(
+  'invalid',
+  'none',
+  `the values are more than ${VALUES_BYTES_MAX} bytes together; ask for less at a time`,
+);
 
 /** As `gather`, of values or rows: too many bytes of them are an error. */
 export function gatherValues<T extends Uint8Array | undefined>(
@@ -202,7 +236,7 @@ export function gatherValues<T extends Uint8Array | undefined>(
   const counting: typeof ask = (key, index, done) =>
     ask(key, index, (error, value) => {
       bytes += value?.length ?? 0;
-      done(bytes > valuesBytesMax ? new CodedError('invalid', 'none', tooMuch) : error, value);
+      done(bytes > VALUES_BYTES_MAX ? ERROR_TOO_MANY_VALUES : error, value);
     });
   gather(call, keys, counting, then);
 }

@@ -4,15 +4,17 @@
  */
 
 import { type ByteString, byteString, bytesOf, compareBytes } from '../base/bytes.ts';
-import type { CodedError } from '../base/errors.ts';
-import type { Program } from '../node/api/api.ts';
+import { CodedError } from '../base/errors.ts';
+import { type CollectionDone, KeyUnknown, type Program } from '../node/api/api.ts';
 import { parseDouble } from '../resp/number.ts';
 import { databasePrefix } from '../ring/databases.ts';
+import { slotOf } from '../ring/slots.ts';
 import type { Collection } from '../rows/collection.ts';
 import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET } from '../rows/names.ts';
 import { KIND_STRING, rowKind, rowValue } from '../rows/row.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
 import type { Call, HandlerTable } from './command.ts';
+import { areOfOneSlot, GROUP_KEYS_MAX, isLed } from './key-groups.ts';
 import { refusalOfKey } from './keys-of.ts';
 import { push } from './lists.ts';
 import { mayReadAll } from './permission.ts';
@@ -20,6 +22,7 @@ import { errorReply } from './replies.ts';
 import { ERROR_WRONG_TYPE, gatherValues, updateKey } from './requests.ts';
 import { scoredBetween } from './score-order.ts';
 import { replaceAll } from './sets.ts';
+import { sendProgram } from './transactions.ts';
 
 const errorNumber = errorReply("ERR One or more scores can't be converted into double");
 const errorBy = errorReply('ERR BY option of SORT denied due to insufficient ACL permissions.');
@@ -152,11 +155,25 @@ function lookUp(
       });
     }
   };
+  // A program asks for all keys that it lacks before it runs again: else it would run once for each.
+  let unknown: KeyUnknown | undefined;
+  const askOrNote: typeof ask = (pattern, at, done) => {
+    try {
+      ask(pattern, at, done);
+    } catch (error) {
+      if (!(error instanceof KeyUnknown)) throw error;
+      unknown = error;
+      done(undefined, undefined);
+    }
+  };
   gatherValues<Value>(
     call,
     wanted.map(({ pattern }) => pattern),
-    ask,
-    then,
+    askOrNote,
+    (values) => {
+      if (unknown !== undefined) throw unknown;
+      then(values);
+    },
   );
 }
 
@@ -191,8 +208,53 @@ function sorted(
   return items.sort((a, b) => sign * compare(a, b)).map(({ element }) => element);
 }
 
+/** The patterns that name other keys. */
+function patternsOf({ by, isUnsorted, gets }: Options): readonly ByteString[] {
+  return (by === undefined || isUnsorted ? gets : [by, ...gets]).filter((pattern) => pattern.includes('*'));
+}
+
+/** Returns true if all keys that a pattern can name lie in the slot of the sorted key: their hash tag stands before the `*`. */
+function staysInSlot({ key, session }: Call, pattern: ByteString): boolean {
+  const fixed = databasePrefix(session.database) + pattern.slice(0, pattern.indexOf('*'));
+  return /^[^{]*\{[^}]+\}/.test(fixed) && slotOf(fixed) === slotOf(key);
+}
+
+/** Runs as one program if it touches several keys, all of one slot and not too many; else key by key. */
 function sort(call: Call): void {
+  const { keys, key, data, requestOptions } = call;
   const options = optionsOf(call);
+  const patterns = patternsOf(options);
+  const isOfSlot = areOfOneSlot(keys) && patterns.every((pattern) => staysInSlot(call, pattern));
+  const isOfOneKey = keys.length + patterns.length === 1;
+  if (call.isInProgram || isOfOneKey || !isOfSlot || !call.node.takesPrograms(key)) {
+    sortByKey(call, options);
+    return;
+  }
+  const asProgram = (): void =>
+    sendProgram([call], (error, replies) => {
+      if (error === undefined) call.reply(replies[0]!);
+      else if (mayFallBack(call, options, error)) sortByKey(call, options);
+      else call.fail(error.outcome === 'unknown' && options.store === undefined ? asRead(error) : error);
+    });
+  const counted: CollectionDone = (error, collection) => {
+    if (error !== undefined) call.fail(error);
+    else if (collection!.size * Math.max(1, patterns.length) > GROUP_KEYS_MAX) sortByKey(call, options);
+    else asProgram();
+  };
+  data.readCollection(key, requestOptions, counted);
+}
+
+/** After a program failed. `invalid`: its keys are of both kinds (`key-groups.ts`), or its reply is too large. */
+function mayFallBack(call: Call, { store }: Options, { code, outcome }: CodedError): boolean {
+  if (outcome === 'unknown' && store !== undefined) return false;
+  return code === 'invalid' || !isLed(call, call.key);
+}
+
+function asRead({ code }: CodedError): CodedError {
+  return new CodedError(code, 'none', 'the coordinator of the slot did not answer');
+}
+
+function sortByKey(call: Call, options: Options): void {
   const { by, gets, offset, count } = options;
   const finish = (elements: readonly Uint8Array[] | undefined): void => {
     if (elements === undefined) {

@@ -6,9 +6,11 @@
 import { byteString, bytesOf } from '../base/bytes.ts';
 import { ErrorReply, MapReply, type RespValue } from '../resp/value.ts';
 import { block, perform } from './blocking.ts';
-import { areOfOneSlot, expectFewKeys, expectFewRepeats } from './collections.ts';
+import { expectFewKeys, expectFewRepeats } from './collections.ts';
 import type { Call, Handler, HandlerTable } from './command.ts';
+import { areOfOneSlot } from './key-groups.ts';
 import { ERROR_WRONG_TYPE, gather } from './requests.ts';
+import { readSnapshot } from './snapshot.ts';
 import { READ_GROUP } from './stream-groups.ts';
 import { READ, type ReadOptions, readOptionsOf, streamsReply } from './streams.ts';
 
@@ -59,10 +61,12 @@ function resolve(
 
 /** XREAD without a wait. Streams of several slots are read each by itself. */
 function read(call: Call): void {
-  if (call.isInProgram || areOfOneSlot(call.keys)) {
-    READ(call);
-    return;
-  }
+  if (call.isInProgram || call.keys.length === 1) READ(call);
+  else if (areOfOneSlot(call.keys)) readSnapshot(call, READ);
+  else readEach(call);
+}
+
+function readEach(call: Call): void {
   const { args } = call;
   const { streamsAt, ids } = readOptionsOf(call);
   const readOf = (at: number): Uint8Array[] => [...args.slice(0, streamsAt), args[streamsAt + at]!, ids[at]!];

@@ -10,12 +10,15 @@
  * With WATCH a transaction is all or nothing, so its keys and those that are watched must lie in one slot.
  */
 
+import type { ByteString } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
+import { isSamePolicy } from '../coordinator/policy.ts';
 import type { Versions } from '../node/api/api.ts';
 import { NULL_ARRAY, OK, type RespValue } from '../resp/value.ts';
 import { slotOf } from '../ring/slots.ts';
 import { refuse } from './arguments.ts';
 import { Call, type CallRunner, type CommandLookup, type HandlerTable } from './command.ts';
+import { policyOf } from './key-groups.ts';
 import { publishAll, publishedOf } from './outbox.ts';
 import { refusalInTransaction } from './permission.ts';
 import type { QueuedCommand } from './queued-commands.ts';
@@ -205,7 +208,8 @@ class Execution {
   /** Sends the commands of one slot to its coordinator. */
   #send(part: readonly number[], done: (error: CodedError | undefined, isUnchanged: boolean) => void): void {
     const { context, data, requestOptions, session } = this.#call;
-    const key = this.#watched[0]?.key ?? this.#queued[part[0]!]!.keys[0]!;
+    const watched = this.#watched.map(({ key }) => ({ keys: [key] }));
+    const key = routingKeyOf(this.#call, [...watched, ...part.map((at) => this.#queued[at]!)]);
     const commands = part.map((at) => this.#commands[at]!);
     for (const at of part) context.statistics.countCall(this.#queued[at]!.index);
     const { database, protocol } = session;
@@ -249,35 +253,59 @@ class Execution {
   }
 }
 
-/** Carries out the commands of several calls as one program, on keys of one slot, and answers each. @param then called afterwards */
-export function performTogether(calls: readonly Call[], then: () => void = () => {}): void {
+/** Sends the commands of calls on keys of one slot to its coordinator as one program. `done` gets a reply for each, or the error. */
+export function sendProgram(
+  calls: readonly Call[],
+  done: (error: CodedError | undefined, replies: readonly RespValue[]) => void,
+): void {
   const [first] = calls as [Call];
-  const { data, key, requestOptions, session, node } = first;
+  const { data, requestOptions, session, node } = first;
   const send = (commands: readonly (readonly Uint8Array[])[]): void => {
     const { database, protocol } = session;
     const { eventClasses } = data;
     const rights = rightsOf(session);
     const args = encodeTransaction({ database, watched: [], protocol, eventClasses, rights, commands });
-    data.update(key, EXEC_PROGRAM, args, requestOptions, (error, reply, progress) => {
-      if (error?.code === 'invalid' && calls.length > 1) {
-        performInTurn(calls, then);
-        return;
-      }
+    data.update(routingKeyOf(first, calls), EXEC_PROGRAM, args, requestOptions, (error, reply, progress) => {
       if (progress !== undefined) session.noteWrite(progress);
-      const replies = error === undefined ? decodeReplies(reply) : undefined;
-      if (replies !== undefined && replies.length > calls.length)
+      const replies = error === undefined ? decodeReplies(reply) : [];
+      if (replies.length > calls.length)
         publishAll(node, replies.slice(calls.length).map(publishedOf), () => {});
-      for (let at = 0; at < calls.length; at++) {
-        if (replies === undefined) calls[at]!.fail(error!);
-        else calls[at]!.reply(replies[at]!);
-      }
-      then();
+      done(error, replies);
     });
   };
   if (calls.some(({ command }) => command.spec.group === 'scripting')) {
     const queued = calls.map(({ command, args, keys }) => ({ index: command.index, args, keys }));
     bringSources(first, queued, send);
   } else send(calls.map(({ args }) => args));
+}
+
+/**
+ * The key that a program is addressed to. Its coordinator is sent only the policy of that key, and applies it to all keys if it differs
+ * from the key's own. So under `DURE.WITH` or `DURE.CONSISTENCY` it must be a key whose policy the override changes.
+ */
+function routingKeyOf(call: Call, commands: readonly Pick<Call, 'keys'>[]): ByteString {
+  if (call.requestOptions.policy !== undefined) {
+    for (const { keys } of commands) {
+      const changed = keys.find((key) => !isSamePolicy(policyOf(call, key), call.node.policyOf(key)));
+      if (changed !== undefined) return changed;
+    }
+  }
+  return commands[0]!.keys[0]!;
+}
+
+/** Carries out the commands of several calls as one program, on keys of one slot, and answers each. @param then called afterwards */
+export function performTogether(calls: readonly Call[], then: () => void = () => {}): void {
+  sendProgram(calls, (error, replies) => {
+    if (error?.code === 'invalid' && calls.length > 1) {
+      performInTurn(calls, then);
+      return;
+    }
+    for (let at = 0; at < calls.length; at++) {
+      if (error !== undefined) calls[at]!.fail(error);
+      else calls[at]!.reply(replies[at]!);
+    }
+    then();
+  });
 }
 
 /** Nothing was written, as one of them cannot be carried out, or not with the others: that is no reason to refuse them all. */

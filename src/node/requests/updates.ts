@@ -138,7 +138,7 @@ export class Updates {
    * is set or the owners change before the program runs.
    */
   #policiesFrom(first: ByteString, policy: Policy, slot: number): (key: ByteString) => Policy {
-    const override = isSamePolicy(policy, this.#policies.policyOf(first)) ? undefined : policy;
+    const override = overrideOf(policy, this.#policies.policyOf(first));
     let given: Map<ByteString, Policy> | undefined;
     return (key) => {
       if (key === first) return policy;
@@ -199,6 +199,21 @@ interface Update extends UpdateCall {
   readonly policy: Policy;
   readonly deadline: number;
   readonly done: UpdateDone;
+}
+
+/**
+ * What a request overrode to arrive at `policy` for a key whose own is `own`; undefined for nothing. The default TTL and the conflict rule
+ * that it inherited from that key must not spread to the other keys of a program.
+ */
+function overrideOf(policy: Policy, own: Policy): Policy | undefined {
+  if (isSamePolicy(policy, own)) return undefined;
+  const { r, w, strict, ttlMs = 0, conflicts = 'last-write-wins', siblingsRead = 'newest' } = policy;
+  return {
+    ...{ r, w, strict },
+    ...(ttlMs === (own.ttlMs ?? 0) ? {} : { ttlMs }),
+    ...(conflicts === (own.conflicts ?? 'last-write-wins') ? {} : { conflicts }),
+    ...(conflicts !== 'siblings' || siblingsRead === (own.siblingsRead ?? 'newest') ? {} : { siblingsRead }),
+  };
 }
 
 /** What an update or program does, with its arguments. */

@@ -81,7 +81,8 @@ describe('a node that drains', () => {
 });
 
 test('a node that left sends them away for good', () => {
-  const { node, client } = refusing(2);
+  // The GET, the MGET as a program, and the MGET key by key.
+  const { node, client } = refusing(3);
   left(node);
   assert.equal(client.ask('get k'), `-MOVED ${namedFor(node)}`);
   assert.match(client.ask('mget {k}a {k}b'), /^-MOVED /);

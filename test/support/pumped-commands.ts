@@ -1,0 +1,58 @@
+/** Redis commands on a pumped cluster: real nodes behind real dispatchers, without sockets. */
+
+import assert from 'node:assert/strict';
+import type { Dispatcher } from '../../src/commands/dispatch.ts';
+import type { NodeApi } from '../../src/node/api/api.ts';
+import { type Answer, type FakeClient, fakeServer, showReply } from './fake-facts.ts';
+import type { PumpedCluster } from './pumped-cluster.ts';
+
+/** The requests of `NodeApi` that read or write a key. */
+const requests: ReadonlySet<PropertyKey> = new Set([
+  'read',
+  'readVersions',
+  'readCollection',
+  'readValues',
+  'write',
+  'update',
+]);
+
+/** A client of one node. */
+export class PumpedClient {
+  readonly client: FakeClient;
+  /** While set, the requests that its commands make of the node wait here until the test calls them. */
+  held: (() => void)[] | undefined = undefined;
+  readonly #cluster: PumpedCluster;
+
+  constructor(cluster: PumpedCluster, id: string, dispatcherClass?: typeof Dispatcher) {
+    this.#cluster = cluster;
+    const node: NodeApi = new Proxy(cluster.node(id), {
+      get: (target, name) => {
+        const member = Reflect.get(target, name, target);
+        if (typeof member !== 'function') return member;
+        return (...args: unknown[]) => {
+          if (this.held === undefined || !requests.has(name)) return member.apply(target, args);
+          this.held.push(() => member.apply(target, args));
+        };
+      },
+    });
+    this.client = fakeServer(node, dispatcherClass).client;
+  }
+
+  /** Sends a command: its words, or a line of them apart by spaces. */
+  send(command: string | readonly string[]): Answer {
+    return this.client.send(typeof command === 'string' ? command.split(' ') : command);
+  }
+
+  /** Sends commands as a pipeline and pumps the cluster. @returns the last reply, as `showReply` shows it */
+  ask(...commands: readonly (string | readonly string[])[]): string {
+    const answers = commands.map((command) => this.send(command));
+    this.#cluster.pump();
+    return shown(answers.at(-1)!);
+  }
+}
+
+/** The reply to a command that must have been answered. */
+export function shown({ pending, reply }: Answer): string {
+  assert.equal(pending, false, 'the command was answered');
+  return showReply(reply);
+}
