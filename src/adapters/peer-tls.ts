@@ -31,6 +31,8 @@ export interface PeerTlsOptions {
 
 /** A node that has no certificate yet comes to the same port and says so by ALPN. */
 export const NEWCOMER_PROTOCOL = 'dure-newcomer';
+/** A node that calls the HTTP routes of another one with a password comes to the same port, too. */
+export const HTTP_PROTOCOL = 'dure-http';
 const peerProtocol = 'dure';
 
 /** From connecting to the end of the TLS handshake, milliseconds. */
@@ -48,6 +50,7 @@ export class PeerTls {
   #context: SecureContext;
   #servePeer: (socket: Socket) => void = (socket) => socket.destroy();
   #serveNewcomer: (socket: TLSSocket) => void = (socket) => socket.destroy();
+  #serveHttp: (socket: Socket) => void = (socket) => socket.destroy();
 
   constructor(options: PeerTlsOptions) {
     const { certificates, log } = options;
@@ -58,7 +61,7 @@ export class PeerTls {
       requestCert: true,
       rejectUnauthorized: false,
       handshakeTimeout: patienceMs,
-      ALPNProtocols: [peerProtocol, NEWCOMER_PROTOCOL],
+      ALPNProtocols: [peerProtocol, NEWCOMER_PROTOCOL, HTTP_PROTOCOL],
     });
     certificates.onChange(() => {
       this.#context = createSecureContext(contextOf(certificates));
@@ -66,6 +69,7 @@ export class PeerTls {
     });
     this.#server.on('secureConnection', (socket) => {
       if (socket.alpnProtocol === NEWCOMER_PROTOCOL) this.#serveNewcomer(socket);
+      else if (socket.alpnProtocol === HTTP_PROTOCOL) this.#acceptHttp(socket);
       else this.#servePeer(socket);
     });
     this.#server.on('tlsClientError', (error: NodeJS.ErrnoException, { remoteAddress }) => {
@@ -86,6 +90,21 @@ export class PeerTls {
   /** @param serve gets those who have no certificate yet, or want a new one */
   onNewcomer(serve: (socket: TLSSocket) => void): void {
     this.#serveNewcomer = serve;
+  }
+
+  /** @param serve gets the HTTP connections of nodes whose certificate the authority signed */
+  onHttp(serve: (socket: Socket) => void): void {
+    this.#serveHttp = serve;
+  }
+
+  #acceptHttp(socket: TLSSocket): void {
+    if (socket.authorized) {
+      this.#serveHttp(socket);
+      return;
+    }
+    const reason = `an HTTP caller ${this.faultOf(socket, '')}`;
+    this.#options.log.write('warn', 'peer-refused', { from: socket.remoteAddress, reason });
+    socket.destroy();
   }
 
   /** Takes somebody who has connected to the port for peers. */

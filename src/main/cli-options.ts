@@ -14,25 +14,41 @@ export function endWithReader(): void {
   });
 }
 
+/** Named like the setting of a node, so that a command in a node's environment needs no flags. */
+const tlsOption = (name: string, description: string): Option =>
+  new Option(`--tls-${name}-file <file>`, description).env(`DURE_TLS_${name.toUpperCase()}_FILE`);
+
 /** Adds the options that say whom to ask first. */
 export function addSeedOptions(command: Command): Command {
   return command
-    .option('--node <host:port>', 'ask this node, at its HTTP port, for the others')
+    .option(
+      '--node <host:port>',
+      'ask this node, at its HTTP port, for the others; https://host:port insists on TLS',
+    )
     .addOption(configOption())
     .addOption(
       new Option('--user <name>', 'whose rights count; their password is DURE_PASSWORD').env('DURE_USER'),
     )
+    .addOption(tlsOption('authority', 'use HTTPS, and verify the nodes against the authorities in this file'))
+    .addOption(tlsOption('certificate', 'client certificate, for nodes that require one'))
+    .addOption(tlsOption('key', 'the key of the client certificate'))
     .option('--data-dir <directory>', 'else, the directory of "dure dev"', '.dure');
 }
 
 export type Given = Record<string, string | true | undefined>;
 
-export function seedOptionsOf({ node, config, dataDir, user }: Given): SeedOptions {
+export function seedOptionsOf(given: Given): SeedOptions {
+  const { node, config, dataDir, user, tlsAuthorityFile, tlsCertificateFile, tlsKeyFile } = given;
   return {
     node: String(node ?? ''),
     config: String(config ?? ''),
     dataDir: String(dataDir),
     user: String(user ?? ''),
+    tls: {
+      ...(tlsAuthorityFile ? { authorityFile: String(tlsAuthorityFile) } : {}),
+      ...(tlsCertificateFile ? { certificateFile: String(tlsCertificateFile) } : {}),
+      ...(tlsKeyFile ? { keyFile: String(tlsKeyFile) } : {}),
+    },
     environment: process.env,
   };
 }

@@ -7,7 +7,7 @@
 
 import type { ProblemBody } from '../http/api/problem.ts';
 import { findSeeds, loginOf, nobodyWords, type Output, type SeedOptions } from './cluster-seeds.ts';
-import { headersOf, httpCall, type Login, problemWords, wholeText } from './http-call.ts';
+import { hasCredentials, httpCall, type Login, problemWords, wasNotSent, wholeText } from './http-call.ts';
 import { lookAtCluster, type NodeLook } from './status-fetch.ts';
 
 const lookTimeoutMs = 2000;
@@ -18,6 +18,8 @@ export interface NodeCall {
   readonly path: string;
   readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE';
   readonly body?: unknown;
+  /** See `HttpCall`. */
+  readonly isSecret?: boolean;
   /** 2 s for GET and 15 s for the others if left out. */
   readonly timeoutMs?: number;
   /** The command of the Redis port that does the same, for the advice. */
@@ -35,9 +37,10 @@ export async function nodesOf(
 ): Promise<{ nodes: readonly NodeLook[]; login: Login | undefined } | undefined> {
   const seeds = findSeeds(options, complain);
   if (seeds === undefined) return undefined;
-  const look = await lookAtCluster(seeds, lookTimeoutMs);
+  const login = loginOf(options);
+  const look = await lookAtCluster(seeds, lookTimeoutMs, login);
   if (look.nodes.some(({ answer }) => answer !== undefined)) {
-    return { nodes: look.nodes, login: loginOf(options) };
+    return { nodes: look.nodes, login };
   }
   complain.write(nobodyWords(look, command));
   return undefined;
@@ -55,12 +58,11 @@ export async function askNode<T>(
   let text: string;
   let status: number;
   try {
-    const headers = headersOf(login);
-    const answer = await httpCall(address, call.path, { ...call, headers, timeoutMs });
+    const answer = await httpCall(address, call.path, { ...call, login, timeoutMs });
     status = answer.status;
     text = await wholeText(answer);
   } catch (error) {
-    const isRefused = (error as NodeJS.ErrnoException).code === 'ECONNREFUSED';
+    const isRefused = wasNotSent(error);
     const perhaps = isRefused || call.method === 'GET' ? '' : '; it may have taken the change, or not';
     return {
       problem: `${id} (${address}): ${problemWords(error, timeoutMs)}${perhaps}`,
@@ -74,7 +76,7 @@ export async function askNode<T>(
       `${id} (${address})`,
       status,
       body as Partial<ProblemBody>,
-      login !== undefined,
+      hasCredentials(login),
       call.byHand,
     );
   } catch {

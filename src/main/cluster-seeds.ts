@@ -4,7 +4,8 @@
  */
 
 import { join, resolve } from 'node:path';
-import { loadConfig, problemLines } from './config.ts';
+import { type CallTls, callTlsOf } from './call-tls.ts';
+import { loadConfig, type NodeConfig, problemLines } from './config.ts';
 import { withoutLineEnd } from './config-text.ts';
 import { readClusterFile } from './dev-files.ts';
 import { addressWords, type Login } from './http-call.ts';
@@ -20,6 +21,8 @@ export interface SeedOptions {
   readonly dataDir: string;
   /** Whose rights count; empty for the default user. */
   readonly user?: string;
+  /** TLS files named by flags or variables. They override those of the configuration. */
+  readonly tls?: Pick<CallTls, 'authorityFile' | 'certificateFile' | 'keyFile'>;
   readonly environment: NodeJS.ProcessEnv;
 }
 
@@ -50,23 +53,35 @@ export function devDirectory({ node, config, dataDir }: SeedOptions): string | u
 
 /**
  * Who asks: by the address of the node (`http://user:password@host:port`), else by `--user` and the environment, or with the
- * password of a configuration; undefined for somebody without either.
+ * password of a configuration. Undefined if there are neither credentials nor TLS settings.
  */
 export function loginOf(options: SeedOptions): Login | undefined {
+  const config = configOf(options);
   const [, named, given] = /^\w+:\/\/([^:@/]*)(?::([^@/]*))?@/.exec(options.node) ?? [];
   const user = named === undefined ? (options.user ?? '') : decodeURIComponent(named);
-  const password = given === undefined ? passwordOf(options) : decodeURIComponent(given);
-  return user === '' ? password : { user, password: password ?? '' };
+  const password = given === undefined ? passwordOf(options, config) : decodeURIComponent(given);
+  const tls = tlsOf(options, config);
+  const credentials = user === '' ? { password } : { user, password: password ?? '' };
+  if (Object.keys(tls).length > 0) return { ...credentials, tls };
+  return user === '' ? password : credentials;
 }
 
 /** The password of the cluster, as the environment or a configuration says; undefined for none. */
-function passwordOf({ config, dataDir, environment }: SeedOptions): string | undefined {
+function passwordOf({ environment }: SeedOptions, config: NodeConfig | undefined): string | undefined {
   const given = environment.DURE_PASSWORD;
-  if (given !== undefined && given !== '') return withoutLineEnd(given);
+  return given !== undefined && given !== '' ? withoutLineEnd(given) : config?.password;
+}
+
+function tlsOf({ node, tls }: SeedOptions, config: NodeConfig | undefined): CallTls {
+  const isAsked = node.startsWith('https://') || tls?.authorityFile !== undefined;
+  return { ...callTlsOf(config?.tls), ...tls, ...(isAsked ? { requiredFor: 'all' } : {}) };
+}
+
+/** The configuration that was named, or that of the first node of `dure dev`. */
+function configOf({ config, dataDir, environment }: SeedOptions): NodeConfig | undefined {
   try {
     const file = config === '' ? readClusterFile(resolve(dataDir))?.nodes[0]?.config : config;
-    if (file === undefined) return undefined;
-    return loadConfig({ file, flags: new Map(), environment }).config?.password;
+    return file === undefined ? undefined : loadConfig({ file, flags: new Map(), environment }).config;
   } catch {
     // Whoever needs it is told so by the node.
     return undefined;
@@ -106,7 +121,7 @@ function seedsOfConfig(path: string, environment: NodeJS.ProcessEnv): readonly s
 
 /** `host:port`, `[::1]:port`, `:port` or a URL of it. */
 function addressOf(node: string): string {
-  const bare = node.replace(/^http:\/\/(?:[^@/]*@)?/, '').replace(/\/.*$/, '');
+  const bare = node.replace(/^https?:\/\/(?:[^@/]*@)?/, '').replace(/\/.*$/, '');
   const match = /^(|[^:[\]\s]+|\[[0-9a-fA-F:.]+\]):(\d{1,5})$/.exec(bare);
   const port = Number(match?.[2]);
   if (match === null || port < 1 || port > 65_535) {

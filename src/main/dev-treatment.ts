@@ -6,6 +6,7 @@
 import type { LinkFault } from '../adapters/trial-links.ts';
 import { CodedError } from '../base/errors.ts';
 import type { Treat, TreatmentWord } from '../http/page/treatment.ts';
+import type { CallTls } from './call-tls.ts';
 import { addressWords, httpCall, problemWords, wholeText } from './http-call.ts';
 
 /** A node answers or refuses within this, milliseconds. */
@@ -33,7 +34,7 @@ export const linksByParent: ((set: (fault: LinkFault) => void) => void) | undefi
       };
 
 /** For the process of a node that was started by the command line. */
-export function treatmentByParent(): Treat {
+export function treatmentByParent(tls: CallTls): Treat {
   let mayBreak = false;
   if (process.send !== undefined) {
     process.on('message', (message: ParentMessage) => {
@@ -47,7 +48,7 @@ export function treatmentByParent(): Treat {
     hand: (id, treatment) => void process.send?.({ treat: { id, treatment } }),
     async ask({ host, httpPort }, path, body, authorization) {
       const headers = authorization === undefined ? {} : { authorization };
-      const call = { method: 'POST', body, headers, timeoutMs: answerMsMax } as const;
+      const call = { method: 'POST', body, headers, login: { tls }, timeoutMs: answerMsMax } as const;
       try {
         const answer = await httpCall(addressWords(host, httpPort), path, call);
         return { status: answer.status, text: await wholeText(answer) };

@@ -7,6 +7,7 @@
 
 import { Certificates } from '../adapters/certificates.ts';
 import type { NodeDriver } from '../adapters/driver.ts';
+import type { PeerTls } from '../adapters/peer-tls.ts';
 import { type AcceptClient, TlsDoor } from '../adapters/tls-door.ts';
 import { Audit } from '../commands/audit.ts';
 import type { CommandContext } from '../commands/command.ts';
@@ -21,10 +22,12 @@ import type { Random } from '../ports/random.ts';
 import { ProcessFacts } from '../server/facts.ts';
 import { SERVER_LIMITS_DEFAULT, type ServerLimits } from '../server/limits.ts';
 import { RespServer } from '../server/resp-server.ts';
+import { type CallTls, callTlsOf } from './call-tls.ts';
 import type { NodeConfig } from './config.ts';
 import { EXIT } from './exit-codes.ts';
 import { addressWords } from './http-call.ts';
 import { makeLook } from './page-look.ts';
+import type { PortReservation } from './port-reservation.ts';
 import { settingsOf } from './settings.ts';
 import { portError, StartError } from './start-error.ts';
 import { VERSION } from './version.ts';
@@ -40,6 +43,9 @@ export interface House {
   readonly fault: () => string | undefined;
   /** Undefined: nodes speak plain text with each other. */
   readonly peers: PeerCertificateView | undefined;
+  /** Carries HTTP calls between nodes; undefined if nodes speak plain text with each other. */
+  readonly security: { readonly tls: PeerTls; readonly dialPeer: CallTls['dialPeer'] } | undefined;
+  readonly reservation: PortReservation;
   /** See `NodeProcess.drain`. */
   readonly drain: (graceMs: number) => Promise<number>;
   /** See `NodeProcessOptions.treat`. */
@@ -58,15 +64,34 @@ export interface Doors {
   commands(): number;
 }
 
+export type MakeDoors = (house: House) => Promise<Doors>;
+
+/**
+ * Does the part that can fail without a node, so that a joining node fails before it is a member.
+ * @throws StartError for certificate files that cannot be used
+ */
+export async function prepareDoors(
+  config: NodeConfig,
+  log: Log,
+  undo: (() => unknown)[],
+): Promise<MakeDoors> {
+  const certificates = await openCertificates(config, log);
+  if (certificates !== undefined) undo.push(() => certificates.close());
+  return (house) => makeDoors(config, house, certificates, undo);
+}
+
 /**
  * Makes the doors. That keeps the process busy for a good part of a second where the machine has much else to do, and
  * opening them does not. What closes them is laid on `undo`, step by step.
  */
-export async function makeDoors(config: NodeConfig, house: House, undo: (() => unknown)[]): Promise<Doors> {
-  const { node, log, fault, drain, peers } = house;
-  const { respPort, httpPort } = config.self;
-  const certificates = await openCertificates(config, log);
-  if (certificates !== undefined) undo.push(() => certificates.close());
+async function makeDoors(
+  config: NodeConfig,
+  house: House,
+  certificates: Certificates | undefined,
+  undo: (() => unknown)[],
+): Promise<Doors> {
+  const { node, log, fault, drain, peers, security, reservation } = house;
+  const { host, respPort, peerPort, httpPort } = config.self;
   const tls = (isRequired: boolean): TlsMaker | undefined =>
     certificates && ((serve) => new TlsDoor({ certificates, isRequired, log }, serve).accept);
   const isTlsRequired = config.tls?.required === true;
@@ -74,10 +99,23 @@ export async function makeDoors(config: NodeConfig, house: House, undo: (() => u
   undo.push(() => facts.close());
   let http: HttpServer | undefined;
   if (httpPort > 0) {
-    const look = makeLook({ self: () => addressWords(config.self.host, httpPort), isTlsRequired });
+    const callTls = { ...callTlsOf(config.tls), dialPeer: security?.dialPeer };
+    const looking = { self: () => addressWords(host, httpPort), isTlsRequired, tls: callTls };
+    const look = makeLook(looking);
     const about = { activity: commands, look, treat: house.treat };
     const sources = { node, door: server, version: VERSION, fault, drain, certificates, peers, ...about };
-    const options = { ...httpOptions(config), commands, tls: tls(false), tlsRequired: isTlsRequired };
+    const accept: TlsMaker = (serve) => {
+      security?.tls.onHttp(serve);
+      return tls(false)?.(serve) ?? serve;
+    };
+    const peerAddress = security === undefined ? undefined : addressWords(host, peerPort);
+    const options = {
+      ...httpOptions(config),
+      commands,
+      tls: accept,
+      tlsRequired: isTlsRequired,
+      peerAddress,
+    };
     const made = new HttpServer(options, sources, log);
     undo.push(() => made.close());
     await made.ready();
@@ -85,10 +123,12 @@ export async function makeDoors(config: NodeConfig, house: House, undo: (() => u
   }
   return {
     async open() {
+      reservation.release('httpPort');
       await http?.listen().catch((error: NodeJS.ErrnoException) => {
         throw portError(error, config, 'httpPort');
       });
       if (respPort > 0) {
+        reservation.release('respPort');
         await server.listen().catch((error: NodeJS.ErrnoException) => {
           throw portError(error, config, 'respPort');
         });

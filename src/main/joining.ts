@@ -15,6 +15,7 @@ import type { TopologyAnswer } from '../http/api/topology-json.ts';
 import type { Log } from '../ports/log.ts';
 import { decodeTopology } from '../topology/codec.ts';
 import type { Topology } from '../topology/topology.ts';
+import { type CallTls, callTlsOf } from './call-tls.ts';
 import type { NodeConfig } from './config.ts';
 import { EXIT } from './exit-codes.ts';
 import { addressWords, httpCall, problemWords, wholeText } from './http-call.ts';
@@ -55,6 +56,10 @@ export type Confirm = (told: Topology, address: string, waitMs: number) => Promi
 export interface Asking extends NodeConfig {
   /** Undefined: whoever answers is believed. */
   readonly confirm?: Confirm | undefined;
+  /** See `CallTls`. */
+  readonly dialPeer?: CallTls['dialPeer'];
+  /** Called before each request to join. @throws StartError if the node could not start as a member */
+  readonly beforeJoin?: () => Promise<void>;
 }
 
 export interface JoinOptions extends JoinTimes {
@@ -220,11 +225,10 @@ async function askToJoin(config: Asking, address: string, speaks: PeerSpeech): P
   if (!before.has(id)) {
     if (config.storage.evictionPolicy !== 'none') throw new StartError(EXIT.failed, evictsWords(config));
     const body = { id, host, respPort, peerPort, httpPort, zone, weight, cluster: config.clusterName };
-    const headers = {
-      ...passwordHeaders(config),
-      ...(speaks === undefined ? {} : { [PEERS_HEADER]: speaks }),
-    };
-    const call = { method: 'POST', body, headers, timeoutMs: changeMs } as const;
+    await config.beforeJoin?.();
+    const headers = speaks === undefined ? {} : { [PEERS_HEADER]: speaks };
+    const login = { password: config.password, tls: { ...callTlsOf(config.tls), dialPeer: config.dialPeer } };
+    const call = { method: 'POST', body, headers, login, timeoutMs: changeMs } as const;
     const answer = await httpCall(address, '/v1/nodes', call);
     const text = await wholeText(answer);
     if (answer.status !== 200) {
@@ -263,10 +267,6 @@ function problemIn(text: string): Partial<ProblemBody> | undefined {
   }
 }
 
-function passwordHeaders({ password }: NodeConfig): Readonly<Record<string, string>> {
-  return password === undefined ? {} : { authorization: `Bearer ${password}` };
-}
-
 function passwordWords({ password }: NodeConfig): string {
   return password === undefined
     ? 'the cluster has a password; set the same one here (password, or DURE_PASSWORD)'
@@ -275,8 +275,8 @@ function passwordWords({ password }: NodeConfig): string {
 
 /** What a member knows. @throws Error with words; that of the system; CodedError for what cannot be read */
 async function topologyOf(config: Asking, address: string, timeoutMs: number = askMs): Promise<Topology> {
-  const call = { headers: passwordHeaders(config), timeoutMs };
-  const response = await httpCall(address, '/v1/topology?encoded=true', call);
+  // The route needs no login, so the password is not sent.
+  const response = await httpCall(address, '/v1/topology?encoded=true', { timeoutMs });
   const text = await wholeText(response);
   if (response.status !== 200) {
     throw new Error(problemIn(text)?.detail ?? `it answered HTTP ${response.status}`);

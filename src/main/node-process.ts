@@ -3,7 +3,8 @@
  *
  * Built from the ground up: directory and lock, storage, ring, the node with its driver, the connections to its peers, and
  * last the ports for clients, so that nobody can come in before there is somebody to serve them. Stopping goes the other
- * way.
+ * way. Whatever can fail without the topology is done before the node asks to join: a member that cannot start blocks all
+ * membership changes.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -37,14 +38,16 @@ import type { Topology } from '../topology/topology.ts';
 import { type NodeConfig, policyTableOf } from './config.ts';
 import { type Departure, followTopology } from './departure.ts';
 import { LockedError, lockDirectoryPatiently } from './directory-lock.ts';
-import type { Doors, House } from './doors.ts';
+import type { Doors, MakeDoors } from './doors.ts';
 import { Drain, type Drained } from './drain.ts';
 import { EXIT } from './exit-codes.ts';
 import { dataFormat } from './identity-file.ts';
-import { notMember } from './joining.ts';
+import { type Asking, notMember } from './joining.ts';
 import { checkIdentity, findTopology, replicasBefore } from './known-topology.ts';
 import { damageError, openStorage, setAside } from './open-storage.ts';
+import type { PeerCertificate } from './peer-certificate.ts';
 import { securePeers } from './peer-security.ts';
+import { PortReservation } from './port-reservation.ts';
 import { portError, StartError } from './start-error.ts';
 import { VERSION } from './version.ts';
 
@@ -143,7 +146,12 @@ async function assemble(config: NodeConfig, options: NodeProcessOptions, undo: U
       onFail: fail,
     }));
   undo.push(() => closed(storage));
-  const asking = { ...config, confirm: security?.confirm };
+  const makeDoors = await prepareDoorsOf(config, log, undo);
+  const lua = new LuaScripts(scriptLimits(config), REDIS_VERSION, log);
+  lua.prepare();
+  const reservation = new PortReservation(config);
+  undo.push(() => reservation.releaseAll());
+  const asking = askingOf(config, security, reservation);
   const topology = await findTopology({
     config: asking,
     storage,
@@ -159,8 +167,6 @@ async function assemble(config: NodeConfig, options: NodeProcessOptions, undo: U
   if (links !== undefined) options.onLinks!((fault) => links.set(fault));
   const transport = links ?? tcp ?? LONE_TRANSPORT;
   const ports = { clock, random, transport, storage, log, turn: driver };
-  const lua = new LuaScripts(scriptLimits(config), REDIS_VERSION, log);
-  lua.prepare();
   const scripts = scriptsContext(lua, random);
   const node = new Node({ ...nodeOptions(config, topology), updates: operationsOf(scripts) }, ports);
   let fault: string | undefined = 'the node is starting';
@@ -189,11 +195,14 @@ async function assemble(config: NodeConfig, options: NodeProcessOptions, undo: U
     fault: () => fault,
     drain,
     peers,
+    security,
+    reservation,
     treat: options.treat,
   };
-  doors = await doorsOf(config, house, undo);
+  doors = await makeDoors?.(house);
   driver.start(node);
   undo.push(() => driver.stop());
+  reservation.release('peerPort');
   await startAmongPeers(node, tcp, links?.hearFor(node) ?? node, config, undo);
   undo.push(async () => {
     node.stop();
@@ -230,20 +239,33 @@ async function assemble(config: NodeConfig, options: NodeProcessOptions, undo: U
   };
 }
 
+function askingOf(
+  config: NodeConfig,
+  security: PeerCertificate | undefined,
+  reservation: PortReservation,
+): Asking {
+  // Not earlier: where a cache is founded again, a closed port tells that nobody is left (`askForLost`).
+  const beforeJoin = async (): Promise<void> => {
+    security?.checkName();
+    await reservation.reserve();
+  };
+  return { ...config, confirm: security?.confirm, dialPeer: security?.dialPeer, beforeJoin };
+}
+
 function makeDriver({ limits }: NodeConfig, clock: SystemClock): NodeDriver {
   const quietTickMs = Math.min(quietTickMaxMs, limits.heartbeatIntervalMs / quietTicksPerBeat);
   return new NodeDriver({ clock, quietTickMs });
 }
 
 /**
- * The doors of a node that has any, closed still. It is done before the peers may talk to the node, since they take one
+ * Prepares the doors of a node that has any. They are made before the peers may talk to the node, since they take one
  * that is too busy to answer for dead, and do not know then what became of the requests they had sent it.
  */
-async function doorsOf(config: NodeConfig, house: House, undo: Undo): Promise<Doors | undefined> {
+async function prepareDoorsOf(config: NodeConfig, log: Log, undo: Undo): Promise<MakeDoors | undefined> {
   const { respPort, httpPort } = config.self;
   if (respPort === 0 && httpPort === 0) return undefined;
-  const { makeDoors } = await import('./doors.ts');
-  return makeDoors(config, house, undo);
+  const { prepareDoors } = await import('./doors.ts');
+  return prepareDoors(config, log, undo);
 }
 
 /** The node's start is done when the other members were heard, so the pipes to them are opened meanwhile. */

@@ -23,7 +23,8 @@ export async function runNodeToken(
   const { id, json } = options;
   const found = await nodesOf(options, 'node token', complain);
   if (found === undefined) return EXIT.failed;
-  const call = { path: '/v1/nodes/token', method: 'POST', body: id === undefined ? {} : { id } } as const;
+  const body = id === undefined ? {} : { id };
+  const call = { path: '/v1/nodes/token', method: 'POST', body, isSecret: true } as const;
   const taken = await askInTurn<TokenAnswer>(found.nodes, call, found.login);
   if ('problems' in taken) {
     for (const problem of taken.problems) complain.write(`dure: ${problem}\n`);

@@ -6,17 +6,19 @@
  * holds the authority, else by a member that does, which knows the node by the certificate of before.
  */
 
+import { X509Certificate } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { Signed } from '../adapters/authority.ts';
 import { Certificates } from '../adapters/certificates.ts';
 import { writeDurably } from '../adapters/durable-file.ts';
-import { NEWCOMER_PROTOCOL, PeerTls } from '../adapters/peer-tls.ts';
+import { HTTP_PROTOCOL, NEWCOMER_PROTOCOL, namesIn, PeerTls } from '../adapters/peer-tls.ts';
 import type { PeerCertificateView } from '../http/certificate.ts';
 import type { NodeApi } from '../node/api/api.ts';
 import type { Log } from '../ports/log.ts';
 import type { PeerAddress } from '../ports/transport.ts';
 import { decodeTopology } from '../topology/codec.ts';
+import type { CallTls } from './call-tls.ts';
 import type { NodeConfig } from './config.ts';
 import { EXIT } from './exit-codes.ts';
 import { addressWords } from './http-call.ts';
@@ -72,6 +74,22 @@ export class PeerCertificate {
 
   get speaks(): PeerSpeech {
     return this.tls.isRequired ? 'tls' : 'both';
+  }
+
+  /** Undefined while plain text is allowed: other members may have no certificate that this node can verify. */
+  get dialPeer(): CallTls['dialPeer'] {
+    return this.tls.isRequired ? (host, port) => this.tls.dial(host, port, HTTP_PROTOCOL) : undefined;
+  }
+
+  /** @throws StartError if members would refuse this node's certificate because it names another node */
+  checkName(): void {
+    const { config, files } = this.#parts;
+    const names = namesIn(new X509Certificate(this.certificates.now.cert).subjectAltName);
+    if (!this.tls.isRequired || names.includes(config.nodeId)) return;
+    throw new StartError(
+      EXIT.config,
+      `The certificate in ${files.certificateFile} lacks the DNS name "${config.nodeId}" (nodeId), so the members would refuse this node. It has not joined.`,
+    );
   }
 
   /** The authority, if this node holds its key and may sign. */

@@ -9,7 +9,7 @@ import { bytesWords, countWords, durationWords, plural } from '../base/words.ts'
 import type { RepairLine } from '../http/repair.ts';
 import { findSeeds, loginOf, nobodyWords, type Output, type SeedOptions } from './cluster-seeds.ts';
 import { EXIT } from './exit-codes.ts';
-import { headersOf, httpCall, type Login, problemWords, wholeText } from './http-call.ts';
+import { hasCredentials, httpCall, type Login, problemWords, wholeText } from './http-call.ts';
 import { bar, ProgressLine } from './progress-line.ts';
 import { lookAtCluster, type NodeLook } from './status-fetch.ts';
 
@@ -40,7 +40,8 @@ export async function runRepair(
 ): Promise<number> {
   const seeds = findSeeds(options, complain);
   if (seeds === undefined) return EXIT.failed;
-  const look = await lookAtCluster(seeds, lookTimeoutMs);
+  const login = loginOf(options);
+  const look = await lookAtCluster(seeds, lookTimeoutMs, login);
   const there = look.nodes.filter(({ answer }) => answer !== undefined);
   if (there.length === 0) {
     complain.write(nobodyWords(look, 'repair'));
@@ -53,7 +54,6 @@ export async function runRepair(
   }
   const lines = new Map<string, RepairLine>();
   const screen = new Screen(out, options.json);
-  const login = loginOf(options);
   const failures = await Promise.all(
     there.map((node) =>
       follow(node, options.partition, login, (line) => {
@@ -95,10 +95,9 @@ async function follow(
   let ended = false;
   try {
     const body = partition === undefined ? {} : { partition };
-    const headers = headersOf(login);
-    const response = await httpCall(address, '/repair', { method: 'POST', body, headers });
+    const response = await httpCall(address, '/repair', { method: 'POST', body, login });
     if (response.status === 401)
-      return `${id}: ${login === undefined ? 'it asks for the password' : 'it does not take this password'}: set DURE_PASSWORD, or name the configuration with --config; nothing was compared`;
+      return `${id}: ${hasCredentials(login) ? 'it does not take this password' : 'it asks for the password'}: set DURE_PASSWORD, or name the configuration with --config; nothing was compared`;
     if (response.status !== 200)
       return `${id}: it answered HTTP ${response.status}: ${await wholeText(response)}`;
     let rest = '';

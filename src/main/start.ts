@@ -9,6 +9,7 @@
 import { SystemClock } from '../adapters/clock.ts';
 import { FoldedLog } from '../adapters/folded-log.ts';
 import { PinoLog } from '../adapters/pino-log.ts';
+import { callTlsOf } from './call-tls.ts';
 import { allocateYoung, collectByGrowth } from './collector.ts';
 import { loadConfig, type NodeConfig, problemLines } from './config.ts';
 import type { Problem, Sources } from './config-sources.ts';
@@ -56,7 +57,7 @@ export async function runStart(options: StartOptions): Promise<void> {
     node = await startNode(config, {
       log,
       acceptStorageLoss: options.acceptStorageLoss,
-      treat: treatmentByParent(),
+      treat: treatmentByParent(callTlsOf(config.tls)),
       onLinks: linksByParent,
     });
   } catch (error) {

@@ -4,7 +4,7 @@
  */
 
 import type { StatusAnswer } from '../http/status.ts';
-import { addressWords, httpCall, problemWords, wholeText } from './http-call.ts';
+import { addressWords, httpCall, type Login, problemWords, wholeText } from './http-call.ts';
 
 /** A node as it was asked. */
 export interface NodeLook {
@@ -27,9 +27,17 @@ export interface ClusterLook {
   readonly problems: readonly string[];
 }
 
-/** Asks the seeds, and through them all members. @param timeoutMs for each node. */
-export async function lookAtCluster(seeds: readonly Seed[], timeoutMs: number): Promise<ClusterLook> {
-  const first = await Promise.all(seeds.map((seed) => ask(seed, timeoutMs)));
+/**
+ * Asks the seeds, and through them all members.
+ * @param timeoutMs for each node
+ * @param login pass it if it will be sent to the addresses found: they must come over a connection that is as safe
+ */
+export async function lookAtCluster(
+  seeds: readonly Seed[],
+  timeoutMs: number,
+  login?: Login,
+): Promise<ClusterLook> {
+  const first = await Promise.all(seeds.map((seed) => ask(seed, timeoutMs, login)));
   const known = new Map<string, NodeLook>();
   for (const look of first) if (look.answer !== undefined) known.set(look.answer.node, look);
   if (known.size === 0) return { nodes: [], problems: first.map(problemOf) };
@@ -37,7 +45,7 @@ export async function lookAtCluster(seeds: readonly Seed[], timeoutMs: number): 
   const nodes = await Promise.all(
     [...addresses].map(async ([id, address]): Promise<NodeLook> => {
       const look = known.get(id) ?? first.find((each) => each.address === address);
-      const { answer, problem } = look ?? (await ask(address, timeoutMs));
+      const { answer, problem } = look ?? (await ask(address, timeoutMs, login));
       if (answer === undefined || answer.node === id) {
         return { id, address: look?.address ?? address, answer, problem };
       }
@@ -63,9 +71,9 @@ function addressesOf(looks: readonly NodeLook[]): Map<string, string> {
   return addresses;
 }
 
-async function ask(address: string, timeoutMs: number): Promise<NodeLook> {
+async function ask(address: string, timeoutMs: number, login: Login | undefined): Promise<NodeLook> {
   try {
-    const response = await httpCall(address, '/status', { timeoutMs });
+    const response = await httpCall(address, '/status', { timeoutMs, login });
     const body = await wholeText(response);
     if (response.status !== 200) return failed(address, `answered HTTP ${response.status}`);
     const answer = JSON.parse(body) as Partial<StatusAnswer>;

@@ -9,7 +9,15 @@ import { type Reading, readMetrics } from '../../autoscale/samples.ts';
 import type { ProblemBody } from '../../http/api/problem.ts';
 import type { TopologyAnswer } from '../../http/api/topology-json.ts';
 import { askInTurn } from '../cluster-call.ts';
-import { addressWords, httpCall, type Login, problemWords, wholeText } from '../http-call.ts';
+import {
+  addressWords,
+  type HttpCall,
+  hasCredentials,
+  httpCall,
+  type Login,
+  problemWords,
+  wholeText,
+} from '../http-call.ts';
 
 /** What was seen at one moment. */
 export interface Sight {
@@ -28,7 +36,7 @@ export interface LookoutOptions {
   readonly seeds: readonly string[];
   /** For each answer. */
   readonly timeoutMs: number;
-  /** Sent along with changes; undefined for none. */
+  /** Undefined for none. */
   readonly login: Login | undefined;
 }
 
@@ -81,9 +89,7 @@ export class Lookout {
   }
 
   #askAll(addresses: readonly string[]): Promise<Told[]> {
-    return Promise.all(
-      addresses.slice(0, addressesMax).map((address) => askOne(address, this.#options.timeoutMs)),
-    );
+    return Promise.all(addresses.slice(0, addressesMax).map((address) => askOne(address, this.#options)));
   }
 }
 
@@ -94,11 +100,13 @@ interface Told {
   readonly problem: string;
 }
 
-async function askOne(address: string, timeoutMs: number): Promise<Told> {
+async function askOne(address: string, { timeoutMs, login }: LookoutOptions): Promise<Told> {
+  const tls = typeof login === 'object' ? login.tls : undefined;
   try {
     const [topology, metrics] = await Promise.all([
-      text(address, '/v1/topology', timeoutMs),
-      text(address, '/metrics', timeoutMs),
+      // It names the addresses that the password is sent to, so it needs the same protection.
+      text(address, '/v1/topology', { timeoutMs, login: { tls }, isSecret: hasCredentials(login) }),
+      text(address, '/metrics', { timeoutMs, login: { tls } }),
     ]);
     const answer = JSON.parse(topology) as Partial<TopologyAnswer>;
     const { epoch, node, members, moves } = answer;
@@ -113,8 +121,8 @@ async function askOne(address: string, timeoutMs: number): Promise<Told> {
 }
 
 /** @throws Error when it is not answered with 200. */
-async function text(address: string, path: string, timeoutMs: number): Promise<string> {
-  const response = await httpCall(address, path, { timeoutMs });
+async function text(address: string, path: string, call: HttpCall): Promise<string> {
+  const response = await httpCall(address, path, call);
   const body = await wholeText(response, answerLengthMax);
   if (response.status !== 200) throw new Error(`${path}: ${refusalWords(response.status, body)}`);
   return body;

@@ -241,7 +241,9 @@ describe('dure policy set and unset', () => {
     const body = { prefix: '', policy: 'PC/EC', acknowledged: ['n1'], missed: [] };
     const { asked, node } = await cluster(() => ({ status: 200, body }));
     await change(node, '', 'PC/EC', { environment: { DURE_PASSWORD: 'secret' } });
-    assert.equal(asked[0]!.authorization, 'Bearer secret');
+    const [probes, calls] = [asked.slice(0, -1), asked.slice(-1)];
+    assert.ok(probes.every(({ method, authorization }) => method === 'HEAD' && authorization === undefined));
+    assert.equal(calls[0]!.authorization, 'Bearer secret');
   });
 
   it('says what is wrong where nobody answers, or nobody serves', async () => {

@@ -131,7 +131,7 @@ describe('the lookout', () => {
     for (const door of [two, three]) door.asked.length = 0;
     await lookout.leave('b');
     assert.deepEqual(two.asked, []);
-    assert.deepEqual(three.asked, ['POST /v1/nodes/b/leave Bearer secret']);
+    assert.deepEqual(three.asked, ['HEAD /v1/activity', 'POST /v1/nodes/b/leave Bearer secret']);
     three.refusal = [409, '{"detail": "a change is under way"}'];
     await assert.rejects(lookout.leave('b'), /c \(127\.0\.0\.1:\d+\): a change is under way$/);
   });

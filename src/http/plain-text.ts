@@ -1,0 +1,65 @@
+/**
+ * What `tls.required` means on the HTTP port: no data, password or join token crosses the network in plain text.
+ *
+ * A refusal comes too late for the password in the refused request. So a caller first sends `HEAD` to `TLS_PROBE_PATH` without
+ * credentials, and reads from the response how to protect them (`src/main/call-tls.ts`).
+ */
+
+import type { TLSSocket } from 'node:tls';
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import { isLoopback } from '../base/loopback.ts';
+import { Problem } from './api/problem.ts';
+
+/** Nodes of earlier releases send neither header, but answer 426 on this path if they require TLS of the caller. */
+export const TLS_PROBE_PATH = '/v1/activity';
+/** `required` if `tls.required` is set. */
+export const TLS_HEADER = 'dure-tls';
+/** `host:port` of the peer port, if it serves HTTP to nodes that present a certificate of the cluster. */
+export const PEER_ADDRESS_HEADER = 'dure-peer-address';
+
+export interface PlainTextRules {
+  readonly tlsRequired: boolean;
+  readonly peerAddress: string | undefined;
+  /** Whether the default user needs a password. */
+  readonly needsLogin: () => boolean;
+}
+
+/** Routes for members and policies. They hold no client data. */
+const adminRoutes = ['/v1/topology', '/v1/nodes', '/v1/policies', '/repair'];
+
+/**
+ * Applies the rules to a request before it is authenticated.
+ * @returns true if the request was answered
+ * @throws Problem `tls-required`
+ */
+export function checkPlainText(request: FastifyRequest, reply: FastifyReply, rules: PlainTextRules): boolean {
+  const { method, headers, raw } = request;
+  const { url = '' } = request.routeOptions;
+  if (url === TLS_PROBE_PATH) {
+    if (rules.tlsRequired) reply.header(TLS_HEADER, 'required');
+    if (rules.peerAddress !== undefined) reply.header(PEER_ADDRESS_HEADER, rules.peerAddress);
+  }
+  if (!rules.tlsRequired) return false;
+  if ((raw.socket as Partial<TLSSocket>).encrypted === true || isLoopback(raw.socket.remoteAddress))
+    return false;
+  if (url === '/' && rules.needsLogin()) {
+    // The page has a login form.
+    reply.redirect(`https://${headers.host}/`, 307);
+    return true;
+  }
+  const isRead = method === 'GET' || method === 'HEAD';
+  if (isRead && (url === '/v1/topology' || !url.startsWith('/v1/'))) {
+    // These need no login. Nodes of earlier releases send the password anyway, so it is ignored rather than refused.
+    delete headers.authorization;
+    return false;
+  }
+  if (url === '/v1/nodes/token') throw refusal('hands out join tokens to');
+  if (headers.authorization !== undefined || rules.needsLogin()) throw refusal('accepts passwords from');
+  if (url.startsWith('/v1/') && !adminRoutes.some((route) => url.startsWith(route)))
+    throw refusal('takes data of');
+  return false;
+}
+
+function refusal(what: string): Problem {
+  return new Problem('tls-required', `this node ${what} other machines by https:// only; nothing was done`);
+}
