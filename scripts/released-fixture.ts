@@ -1,39 +1,47 @@
 /**
- * Makes `test/fixtures/released/` anew: packs the release as users got it, runs nodes of that package, has them write
+ * Makes `test/fixtures/released/COMMIT/`: packs the release as users got it, runs nodes of that package, has them write
  * whatever a user may have stored, and keeps their data directories, with a manifest of what must be read back.
  *
- *   node scripts/released-fixture.ts          # all of it
- *   node scripts/released-fixture.ts data     # the directories, written by the package that is there
+ *   node scripts/released-fixture.ts COMMIT          # all of it
+ *   node scripts/released-fixture.ts COMMIT data     # the directories, written by the package that is there
  *
  * The folders are taken as their nodes left them, some of them killed at their work.
  */
 
-import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { createHash } from 'node:crypto';
-import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { brotliCompressSync, constants } from 'node:zlib';
-import { Terminal } from '../test/nemesis/terminal.ts';
-import {
-  type Bytes,
-  type Directories,
-  type Entry,
-  keyShown,
-  type Manifest,
-  shown,
-} from '../test/released/manifest.ts';
-import { fixtures, installReleased } from '../test/released/package.ts';
-import { freePortBase } from '../test/support/ports.ts';
-import { Started } from '../test/support/process.ts';
+import type { Directories, Manifest } from '../test/released/manifest.ts';
+import { FIRST_RELEASE, fixtureOf, installReleased, releaseNamed } from '../test/released/package.ts';
 import { until } from '../test/support/wait.ts';
+import {
+  type Command,
+  UPDATES,
+  writeCollections,
+  writeUnapplied,
+  writeWhileAway,
+} from './released/collections.ts';
+import { FAR_AWAY, noise, Writer } from './released/writer.ts';
 
-const commit = '37bd41f';
+const release = releaseNamed(process.argv[2]);
+/** The first release has strings in one database, and nothing else. */
+const hasCollections = release !== FIRST_RELEASE;
 const root = join(import.meta.dirname, '..');
 const scratch = mkdtempSync(join(tmpdir(), 'dure-released-'));
-/** 2100-01-01. */
-const farAway = 4_102_444_800_000;
+/** So that the directories hold SSTables and value logs beside the write-ahead log. */
+const smallLog = hasCollections ? { storage: { writeBufferBytes: '1MiB' } } : {};
 
 /** Of no machine and no user, and the same each time. */
 function pack(
@@ -47,15 +55,19 @@ function pack(
   const words = ['-C', directory, ...plain, ...exclude, '-c', ...folders];
   const tar = execFileSync('tar', words, { maxBuffer: 2 ** 30 });
   const params = { [constants.BROTLI_PARAM_LGWIN]: 24, [constants.BROTLI_PARAM_SIZE_HINT]: tar.length };
-  writeFileSync(join(fixtures, name), brotliCompressSync(tar, { params }));
+  writeFileSync(fixtureOf(release, name), brotliCompressSync(tar, { params }));
 }
 
 function packPackage(): void {
   const checkout = join(scratch, 'checkout');
   mkdirSync(checkout);
-  const tree = execFileSync('git', ['-C', root, 'archive', commit], { maxBuffer: 2 ** 30 });
+  const tree = execFileSync('git', ['-C', root, 'archive', release.commit], { maxBuffer: 2 ** 30 });
   execFileSync('tar', ['-C', checkout, '-x'], { input: tree });
-  execFileSync('npm', ['ci'], { cwd: checkout, stdio: 'inherit' });
+  if (hasCollections) pack('guides.tar.br', checkout, ['docs/client.md', 'docs/embedding.md']);
+  const lockOf = (directory: string): string => readFileSync(join(directory, 'package-lock.json'), 'utf8');
+  if (lockOf(checkout) === lockOf(root))
+    symlinkSync(join(root, 'node_modules'), join(checkout, 'node_modules'));
+  else execFileSync('npm', ['ci'], { cwd: checkout, stdio: 'inherit' });
   const tarball = execFileSync('npm', ['pack', '--silent'], { cwd: checkout, encoding: 'utf8' }).trim();
   const unpacked = join(scratch, 'package');
   mkdirSync(unpacked);
@@ -64,111 +76,8 @@ function packPackage(): void {
   pack('package.tar.br', unpacked, ['dure']);
 }
 
-/** Nodes of the release, and what they were told. */
-class Nodes {
-  readonly directory: string;
-  readonly settings: Readonly<Record<string, unknown>>;
-  readonly policies: Record<string, string> = {};
-  readonly #names: readonly string[];
-  readonly #entries: Map<string, Entry> = new Map();
-  readonly #command: readonly string[];
-  readonly #processes: Map<string, Started> = new Map();
-  readonly #terminals: Map<string, Terminal> = new Map();
-  #base = 0;
-
-  constructor(command: readonly string[], names: readonly string[], settings: Record<string, unknown>) {
-    this.#command = command;
-    this.#names = names;
-    this.settings = settings;
-    this.directory = join(scratch, names.join('-'));
-    mkdirSync(this.directory);
-  }
-
-  async begin(): Promise<void> {
-    this.#base = await freePortBase(this.#names.length);
-    await Promise.all(this.#names.map((name) => this.start(name)));
-    for (const name of this.#names) {
-      const met = (): number => [...this.#processes.get(name)!.stdout.matchAll(/"event":"peer-up"/g)].length;
-      await until(() => met() >= this.#names.length - 1, `${name} reaches the others`, 60_000);
-    }
-  }
-
-  /** Without HTTP: its ports would be in the directories as addresses to ask. */
-  async start(name: string): Promise<void> {
-    const members = this.#names.map((id, i) => {
-      return { id, respPort: this.#base + i, peerPort: this.#base + 1000 + i, httpPort: 0 };
-    });
-    const file = join(scratch, `${name}.json`);
-    const log = { level: 'debug', format: 'json' };
-    const own = { nodeId: name, dataDir: join(this.directory, name), members, log };
-    writeFileSync(file, JSON.stringify({ ...this.settings, ...own }));
-    const started = new Started([...this.#command, 'start', '--config', file]);
-    this.#processes.set(name, started);
-    await started.says(/node-ready/, 60_000);
-    this.#terminals.set(name, await Terminal.open(this.#base + this.#names.indexOf(name)));
-  }
-
-  async end(name: string, signal: NodeJS.Signals): Promise<void> {
-    this.#terminals.get(name)!.close();
-    await this.#processes.get(name)!.end(signal);
-  }
-
-  async ask(name: string, ...words: readonly (string | Uint8Array)[]): Promise<string> {
-    const { code, text } = await this.#terminals.get(name)!.ask(...words);
-    assert.equal(code, '', `${words.slice(0, 3).join(' ').slice(0, 100)}: ${text}`);
-    return text;
-  }
-
-  /** Notes what a key must be read as from now on. */
-  note(key: string | Uint8Array, value: string | Uint8Array | null, more: Partial<Entry> = {}): void {
-    const name = keyShown(Buffer.from(key));
-    const held: Bytes | null = value === null ? null : shown(Buffer.from(value));
-    this.#entries.set(JSON.stringify(name), { key: name, value: held, ...more });
-  }
-
-  async set(name: string, key: string | Uint8Array, value: string | Uint8Array): Promise<void> {
-    await this.ask(name, 'SET', key, value);
-    this.note(key, value);
-  }
-
-  async delete(name: string, key: string): Promise<void> {
-    assert.equal(await this.ask(name, 'DEL', key), '(integer) 1');
-    this.note(key, null);
-  }
-
-  async policy(name: string, prefix: string, words: string): Promise<void> {
-    await this.ask(name, 'DURE.POLICY', 'SET', prefix, ...words.split(' '));
-    this.policies[prefix] = words;
-  }
-
-  /** Writes that do not know of each other, under policy `siblings`. */
-  async siblings(names: readonly string[], key: string, values: readonly string[]): Promise<void> {
-    for (const [i, value] of values.entries()) await this.ask(names[i % names.length]!, 'SET', key, value);
-    const text = await this.ask(names[0]!, 'DURE.GET', key);
-    const [, context] = /context, ([^,\]]+), values/.exec(text)!;
-    this.note(key, values.at(-1)!, { siblings: values.toSorted(), context: context! });
-  }
-
-  get found(): Directories {
-    const { settings, policies } = this;
-    return { nodes: this.#names, settings, policies, entries: [...this.#entries.values()] };
-  }
-
-  kill(): void {
-    for (const started of this.#processes.values()) started.child.kill('SIGKILL');
-  }
-}
-
-/** Bytes that nothing compresses. */
-function noise(bytes: number, seed: string): Buffer {
-  const parts = Array.from({ length: Math.ceil(bytes / 32) }, (_, i) =>
-    createHash('sha256').update(`${seed}:${i}`).digest(),
-  );
-  return Buffer.concat(parts).subarray(0, bytes);
-}
-
 /** Strings as Redis clients, HTTP and the TypeScript client store them, and keys of any bytes. */
-async function writeStrings(nodes: Nodes, at: (i: number) => string): Promise<void> {
+async function writeStrings(nodes: Writer, at: (i: number) => string): Promise<void> {
   const everyByte = Buffer.from(Array.from({ length: 256 }, (_, i) => i));
   const values: [string | Uint8Array, string | Uint8Array][] = [
     ['empty', ''],
@@ -198,12 +107,12 @@ async function writeStrings(nodes: Nodes, at: (i: number) => string): Promise<vo
 }
 
 /** What is left after commands other than SET: counters, parts, times to live, deletes. */
-async function change(nodes: Nodes, at: (i: number) => string): Promise<void> {
+async function change(nodes: Writer, at: (i: number) => string): Promise<void> {
   for (let i = 0; i < 5; i++) {
     for (let times = 0; times <= i; times++) await nodes.ask(at(times), 'INCR', `count:${i}`);
     nodes.note(`count:${i}`, String(i + 1));
-    await nodes.ask(at(i), 'SET', `ttl:${i}`, 'for long', 'PXAT', String(farAway + i));
-    nodes.note(`ttl:${i}`, 'for long', { expireAt: farAway + i });
+    await nodes.ask(at(i), 'SET', `ttl:${i}`, 'for long', 'PXAT', String(FAR_AWAY + i));
+    nodes.note(`ttl:${i}`, 'for long', { expireAt: FAR_AWAY + i });
     await nodes.ask(at(i), 'SET', `soon:${i}`, 'gone by now', 'PX', '300');
     nodes.note(`soon:${i}`, null);
     await nodes.delete(at(i), `row:${i}`);
@@ -224,12 +133,23 @@ async function change(nodes: Nodes, at: (i: number) => string): Promise<void> {
   await until(async () => (await nodes.ask(at(0), 'GET', 'soon:4')) === '(nil)', 'it has expired');
 }
 
+/** Has the release open the directories that were just packed, and records its replies to reads and updates. */
+async function reopened(nodes: Writer, reads: readonly Command[]): Promise<Directories> {
+  const { found } = nodes;
+  if (!hasCollections) return found;
+  await nodes.begin();
+  const [name] = found.nodes as [string];
+  await until(() => nodes.attempt(name, 'DBSIZE'), 'the nodes serve all partitions', 60_000);
+  return { ...found, reads: await nodes.record(name, reads), updates: await nodes.record(name, UPDATES) };
+}
+
 async function writeLone(command: readonly string[]): Promise<Directories> {
-  const nodes = new Nodes(command, ['lone'], {
+  const nodes = new Writer(scratch, command, ['lone'], {
     clusterName: 'shop',
     partitions: 16,
     limits: { pairBytesMax: '2MiB' },
     policies: [{ prefix: 'page:', policy: 'PA/EL TTL=36500d' }],
+    ...smallLog,
   });
   const lone = (): string => 'lone';
   try {
@@ -244,6 +164,7 @@ async function writeLone(command: readonly string[]): Promise<Directories> {
     delete nodes.policies['gone:'];
     await writeStrings(nodes, lone);
     await nodes.siblings(['lone'], 'cart:1', ['milk', 'rice', 'tea']);
+    const reads = hasCollections ? await writeCollections(nodes, lone) : [];
     // What is in the log becomes a table when the node starts again.
     await nodes.end('lone', 'SIGTERM');
     await nodes.start('lone');
@@ -251,9 +172,10 @@ async function writeLone(command: readonly string[]): Promise<Directories> {
     await nodes.set('lone', 'large noise', noise(100_000, 'c'));
     await nodes.siblings(['lone'], 'cart:2', ['eggs', 'bread']);
     await change(nodes, lone);
+    if (hasCollections) await writeWhileAway(nodes, lone);
     await nodes.end('lone', 'SIGKILL');
     packData(nodes, ['lone']);
-    return nodes.found;
+    return await reopened(nodes, reads);
   } finally {
     nodes.kill();
   }
@@ -262,7 +184,12 @@ async function writeLone(command: readonly string[]): Promise<Directories> {
 /** Two replicas a key, so that the third node stands in for one that is away. */
 async function writeCluster(command: readonly string[]): Promise<Directories> {
   const names = ['n1', 'n2', 'n3'];
-  const nodes = new Nodes(command, names, { clusterName: 'market', partitions: 16, replicas: 2 });
+  const nodes = new Writer(scratch, command, names, {
+    clusterName: 'market',
+    partitions: 16,
+    replicas: 2,
+    ...smallLog,
+  });
   const anywhere = (i: number): string => names[i % 3]!;
   const left = (i: number): string => names[i % 2]!;
   try {
@@ -273,6 +200,7 @@ async function writeCluster(command: readonly string[]): Promise<Directories> {
     await nodes.policy('n3', 'cart:', 'PA/EC SIBLINGS');
     await writeStrings(nodes, anywhere);
     for (let i = 0; i < 6; i++) await nodes.siblings(names, `cart:${i}`, ['milk', 'rice', 'tea']);
+    const reads = hasCollections ? await writeCollections(nodes, anywhere) : [];
     await nodes.end('n3', 'SIGTERM');
     // From here on there are hints for n3, and its own directory is behind.
     await nodes.policy('n1', 'lock:', 'PA/EL');
@@ -285,16 +213,18 @@ async function writeCluster(command: readonly string[]): Promise<Directories> {
       const [, context] = /context, ([^,\]]+), values/.exec(await nodes.ask('n1', 'DURE.GET', `cart:${i}`))!;
       nodes.note(`cart:${i}`, 'figs', { siblings, context: context! });
     }
+    if (hasCollections) await writeWhileAway(nodes, left);
+    const unapplied = hasCollections ? await writeUnapplied(nodes, 'n1') : [];
     await Promise.all(['n1', 'n2'].map((name) => nodes.end(name, 'SIGKILL')));
     packData(nodes, names);
-    return nodes.found;
+    return { ...(await reopened(nodes, reads)), unapplied };
   } finally {
     nodes.kill();
   }
 }
 
 /** Without what LevelDB told of itself in words, and the files that name the machine's boot. */
-function packData(nodes: Nodes, names: readonly string[]): void {
+function packData(nodes: Writer, names: readonly string[]): void {
   pack(`${names[0] === 'lone' ? 'lone' : 'cluster'}.tar.br`, nodes.directory, names, [
     'LOG*',
     'LOCK',
@@ -303,23 +233,22 @@ function packData(nodes: Nodes, names: readonly string[]): void {
   ]);
 }
 
-/** A line an entry. */
-function textOf({ lone, cluster }: Manifest): string {
-  const parts = Object.entries({ lone, cluster }).map(([name, { entries, ...rest }]) => {
-    const lines = entries.map((entry) => `  ${JSON.stringify(entry)}`).join(',\n');
-    return `"${name}": ${JSON.stringify(rest).slice(0, -1)},"entries": [\n${lines}\n]}`;
-  });
-  return `{\n${parts.join(',\n')}\n}\n`;
+/** One line for each entry and probe. */
+function textOf(manifest: Manifest): string {
+  return `${JSON.stringify(manifest).replace(/\{"(key|words)":|"(lone|cluster)":\{/g, '\n$&')}\n`;
 }
 
 try {
-  mkdirSync(fixtures, { recursive: true });
-  if (process.argv[2] !== 'data') packPackage();
-  const { command } = installReleased(join(scratch, 'program'));
-  const manifest = { lone: await writeLone(command), cluster: await writeCluster(command) };
-  writeFileSync(join(fixtures, 'manifest.json'), textOf(manifest));
-  const names = ['package.tar.br', 'lone.tar.br', 'cluster.tar.br', 'manifest.json'];
-  for (const name of names) console.log(name, readFileSync(join(fixtures, name)).length);
+  mkdirSync(fixtureOf(release, ''), { recursive: true });
+  if (process.argv[3] !== 'data') packPackage();
+  const { command, root: installed } = installReleased(release, join(scratch, 'program'));
+  const hook = new URL('./released/hold-records.ts', import.meta.url);
+  hook.searchParams.set('package', installed);
+  const holding = hasCollections ? command.toSpliced(1, 0, '--import', hook.href) : command;
+  const manifest = { lone: await writeLone(command), cluster: await writeCluster(holding) };
+  writeFileSync(fixtureOf(release, 'manifest.json'), textOf(manifest));
+  for (const name of readdirSync(fixtureOf(release, '')))
+    console.log(name, statSync(fixtureOf(release, name)).size);
 } finally {
   rmSync(scratch, { recursive: true, force: true });
 }

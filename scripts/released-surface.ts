@@ -1,8 +1,8 @@
 /**
- * Makes `test/fixtures/released/surface.json` anew: what a program, a script or a dashboard of a user holds on to, as the
+ * Makes `test/fixtures/released/COMMIT/surface.json`: what a program, a script or a dashboard of a user holds on to, as the
  * release shows it. Nodes of the kept package open the kept data, so that there is something of everything to be seen.
  *
- *   node scripts/released-surface.ts
+ *   node scripts/released-surface.ts COMMIT
  */
 
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -12,7 +12,13 @@ import { pathToFileURL } from 'node:url';
 import { parse } from 'yaml';
 import { type Directories, keyBytes, readManifest } from '../test/released/manifest.ts';
 import { Nodes } from '../test/released/nodes.ts';
-import { fixtures, installReleased, type ReleasedPackage, unpack } from '../test/released/package.ts';
+import {
+  fixtureOf,
+  installReleased,
+  type ReleasedPackage,
+  releaseNamed,
+  unpack,
+} from '../test/released/package.ts';
 import { releasedModules } from '../test/released/programs.ts';
 import {
   commandLineOf,
@@ -22,6 +28,7 @@ import {
   type Surface,
 } from '../test/released/surface.ts';
 
+const release = releaseNamed(process.argv[2]);
 const scratch = mkdtempSync(join(tmpdir(), 'dure-surface-'));
 
 interface SettingNote {
@@ -47,6 +54,17 @@ const samples: Readonly<Record<string, unknown>> = {
   members: [{ id: 'n1', respPort: 6371, peerPort: 7371, httpPort: 8371, zone: 'default', weight: 1 }],
   join: 'http://127.0.0.1:8381',
   password: 'none of yours',
+  // Files are named relative to the configuration file; `surface.test.ts` makes them.
+  passwordFile: 'password',
+  'tls.certificateFile': 'node.crt',
+  'tls.keyFile': 'node.key',
+  'tls.clientAuthorityFile': 'authority.crt',
+  'peers.authorityFile': 'authority.crt',
+  'peers.authorityKeyFile': 'authority.key',
+  'peers.certificateFile': 'node.crt',
+  'peers.keyFile': 'node.key',
+  insecure: false,
+  notifyKeyspaceEvents: 'AKE',
 };
 
 function settingsOf(notes: readonly SettingNote[]): Record<string, SettingSurface> {
@@ -63,7 +81,7 @@ async function surfaceOf(
   { entries, settings, nodes: names }: Directories,
 ): Promise<Surface> {
   const directory = join(scratch, 'shown');
-  unpack('cluster.tar.br', directory);
+  unpack(release, 'cluster.tar.br', directory);
   const nodes = new Nodes(directory, names, settings);
   try {
     await nodes.choosePorts();
@@ -100,8 +118,11 @@ function linesOf(surface: Surface): string {
 }
 
 try {
-  const installed = installReleased(join(scratch, 'program'));
-  writeFileSync(join(fixtures, 'surface.json'), linesOf(await surfaceOf(installed, readManifest().cluster)));
+  const installed = installReleased(release, join(scratch, 'program'));
+  writeFileSync(
+    fixtureOf(release, 'surface.json'),
+    linesOf(await surfaceOf(installed, readManifest(release).cluster)),
+  );
 } finally {
   rmSync(scratch, { recursive: true, force: true });
 }

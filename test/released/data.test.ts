@@ -1,7 +1,8 @@
 /**
- * Data directories that nodes of the release wrote (`test/fixtures/released/`), opened by the present code: every row
+ * Data directories that nodes of each release wrote (`test/fixtures/released/`), opened by the present code: every row
  * is served as it was, by Redis commands and by HTTP, what was deleted, flushed or has expired stays away, siblings are
- * siblings, policies hold, and rows that were kept for a member that was away reach it.
+ * siblings, policies hold, and rows that were kept for a member that was away reach it. Collections, databases, users and
+ * functions give the replies that the release gave, and a write that was stored only in a redo record is applied.
  *
  * A change of the format of the data is good when this passes, unchanged.
  */
@@ -11,33 +12,64 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import { Terminal } from '../nemesis/terminal.ts';
 import { DURE } from '../support/process.ts';
 import { delay, until } from '../support/wait.ts';
-import { type Directories, type Entry, keyBytes, readManifest, shown } from './manifest.ts';
+import {
+  type Directories,
+  type Entry,
+  keyBytes,
+  type Probe,
+  readManifest,
+  replyTo,
+  shown,
+} from './manifest.ts';
 import { Nodes } from './nodes.ts';
-import { unpack } from './package.ts';
+import { RELEASES, type Release, unpack } from './package.ts';
 import { commandsLost, liveSurface, missing, nothingLost, readSurface } from './surface.ts';
 
-const manifest = readManifest();
 const isThere = ({ value }: Entry): boolean => value !== null;
 const nameOf = ({ key }: Entry): string => JSON.stringify(key);
 
 /** Opens the directories, one node for each. */
-function opened(archive: string, { nodes: names, settings }: Directories): Nodes {
+function opened(release: Release, archive: string, { nodes: names, settings }: Directories): Nodes {
   const directory = mkdtempSync(join(tmpdir(), 'dure-stored-'));
-  unpack(archive, directory);
+  unpack(release, archive, directory);
   const nodes = new Nodes(directory, names, settings);
   before(async () => {
     await nodes.choosePorts();
     for (const name of names) nodes.spawn(name, DURE);
     for (const name of names) await nodes.ready(name);
-    await nodes.settled();
   });
   after(async () => {
     await nodes.end();
     rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
   });
   return nodes;
+}
+
+/** Sends the commands on a connection of their own, since they select databases and log in. */
+async function replay(nodes: Nodes, name: string, probes: readonly Probe[]): Promise<void> {
+  const terminal = await Terminal.open(nodes.redisPort(name));
+  try {
+    for (const probe of probes)
+      assert.deepEqual(await replyTo(terminal, probe), probe.reply, `${probe.words.join(' ')} at ${name}`);
+  } finally {
+    terminal.close();
+  }
+}
+
+/** Until the replicas have recovered, a strict read may be refused; it must never return the previous value. */
+async function readUnapplied(nodes: Nodes, name: string, probes: readonly Probe[]): Promise<void> {
+  for (const probe of probes) {
+    const isServed = async (): Promise<boolean> => {
+      const reply = await replyTo(nodes.terminals.get(name)!, probe);
+      if (typeof reply === 'string' && reply.startsWith('(error) TRYAGAIN')) return false;
+      assert.deepEqual(reply, probe.reply, `${probe.words.join(' ')} at ${name}`);
+      return true;
+    };
+    await until(isServed, `${name} serves ${probe.words.join(' ')}`, 90_000);
+  }
 }
 
 async function readByRedis(nodes: Nodes, name: string, entries: readonly Entry[]): Promise<void> {
@@ -79,7 +111,12 @@ async function readByHttp(nodes: Nodes, name: string, entries: readonly Entry[])
 }
 
 /** Each key once, and no other. */
-async function list(nodes: Nodes, name: string, entries: readonly Entry[]): Promise<void> {
+async function list(
+  nodes: Nodes,
+  name: string,
+  entries: readonly Entry[],
+  collections: readonly string[],
+): Promise<void> {
   const found: string[] = [];
   let cursor = '0';
   do {
@@ -88,7 +125,8 @@ async function list(nodes: Nodes, name: string, entries: readonly Entry[]): Prom
     cursor = Buffer.from(next).toString();
     found.push(...keys.map((key) => Buffer.from(key).toString('base64')));
   } while (cursor !== '0');
-  const expected = entries.filter(isThere).map(({ key }) => keyBytes(key).toString('base64'));
+  const names = [...entries.filter(isThere).map(({ key }) => key), ...collections];
+  const expected = names.map((key) => keyBytes(key).toString('base64'));
   assert.deepEqual(found.toSorted(), expected.toSorted());
   assert.equal(await nodes.ask(name, 'DBSIZE'), `(integer) ${expected.length}`);
 }
@@ -102,13 +140,15 @@ async function seePolicies(nodes: Nodes, name: string, policies: Directories['po
   assert.deepEqual(Object.fromEntries(found.map(({ prefix, policy }) => [prefix, policy])), policies);
 }
 
-describe('the data of a lone node of the release, killed at its work', () => {
-  const { entries, policies } = manifest.lone;
-  const nodes = opened('lone.tar.br', manifest.lone);
+function testLone(release: Release, stored: Directories): void {
+  const { entries, policies, collections = [], reads = [], updates } = stored;
+  const nodes = opened(release, 'lone.tar.br', stored);
+  before(() => nodes.settled());
 
   it('is read whole by Redis commands', async () => {
     await readByRedis(nodes, 'lone', entries);
-    await list(nodes, 'lone', entries);
+    await replay(nodes, 'lone', reads);
+    await list(nodes, 'lone', entries, collections);
   });
 
   it('is read whole by HTTP', () => readByHttp(nodes, 'lone', entries));
@@ -132,16 +172,27 @@ describe('the data of a lone node of the release, killed at its work', () => {
     const now = entries.map((entry) => (entry.key === key ? { key, value: null } : entry));
     now.push({ key: 'new', value: 'by the present code' });
     await readByRedis(nodes, 'lone', now);
-    await list(nodes, 'lone', now);
+    await replay(nodes, 'lone', reads);
+    await list(nodes, 'lone', now, collections);
   });
-});
 
-describe('the data of three nodes of the release, of which one was away when the others were killed', () => {
-  const { entries, policies, nodes: names } = manifest.cluster;
-  const nodes = opened('cluster.tar.br', manifest.cluster);
+  if (updates) it('is updated as the release updates it', () => replay(nodes, 'lone', updates));
+}
+
+function testCluster(release: Release, stored: Directories): void {
+  const { entries, policies, nodes: names, collections = [], reads = [], unapplied, updates } = stored;
+  const nodes = opened(release, 'cluster.tar.br', stored);
+
+  if (unapplied) {
+    it('has the acknowledged write of an open redo record, from the first reply on', async () => {
+      for (const name of names) await readUnapplied(nodes, name, unapplied);
+    });
+  }
 
   it('is read whole at every node', async () => {
+    await nodes.settled();
     for (const name of names) await readByRedis(nodes, name, entries);
+    for (const name of names) await replay(nodes, name, reads);
     await readByHttp(nodes, 'n3', entries);
   });
 
@@ -162,29 +213,42 @@ describe('the data of three nodes of the release, of which one was away when the
     await until(async () => (await sum('dure_hints')) === 0, 'no hints are left', 30_000);
     assert.ok((await sum('dure_hints_delivered_total')) > 10);
     await until(
-      async () => (await nodes.ask('n3', 'DBSIZE')) === `(integer) ${entries.filter(isThere).length}`,
+      async () =>
+        (await nodes.ask('n3', 'DBSIZE')) ===
+        `(integer) ${entries.filter(isThere).length + collections.length}`,
       'every key is counted once',
     );
-    await list(nodes, 'n3', entries);
+    await list(nodes, 'n3', entries, collections);
   });
 
-  it('has nodes that show what those of the release did', async () => {
-    const released = readSurface();
-    let present = await liveSurface(nodes);
-    const groups = [
-      ['replies', 'scripts that read this from the Redis port would fail'],
-      ['status', 'programs that watch nodes over HTTP would miss this'],
-      ['metrics', 'dashboards and alerts that are made of this would be empty'],
-      ['http', 'programs that were written by the OpenAPI document would fail'],
-    ] as const;
-    nothingLost(commandsLost(released.commands, present.commands), 'Redis clients would fail');
-    // Some figures are there only once the nodes have known each other for a while.
-    const isWhole = (): boolean =>
-      groups.every(([group]) => missing(released[group], present[group]).length === 0);
-    for (let tries = 0; tries < 20 && !isWhole(); tries++) {
-      await delay(500);
-      present = await liveSurface(nodes);
-    }
-    for (const [group, loss] of groups) nothingLost(missing(released[group], present[group]), loss);
-  });
-});
+  it('has nodes that show what those of the release did', () => compareSurface(release, nodes));
+
+  if (updates) it('is updated as the release updates it', () => replay(nodes, 'n3', updates));
+}
+
+async function compareSurface(release: Release, nodes: Nodes): Promise<void> {
+  const released = readSurface(release);
+  let present = await liveSurface(nodes);
+  const groups = [
+    ['replies', 'scripts that read this from the Redis port would fail'],
+    ['status', 'programs that watch nodes over HTTP would miss this'],
+    ['metrics', 'dashboards and alerts that are made of this would be empty'],
+    ['http', 'programs that were written by the OpenAPI document would fail'],
+  ] as const;
+  nothingLost(commandsLost(released.commands, present.commands), 'Redis clients would fail');
+  // Some figures are there only once the nodes have known each other for a while.
+  const isWhole = (): boolean =>
+    groups.every(([group]) => missing(released[group], present[group]).length === 0);
+  for (let tries = 0; tries < 20 && !isWhole(); tries++) {
+    await delay(500);
+    present = await liveSurface(nodes);
+  }
+  for (const [group, loss] of groups) nothingLost(missing(released[group], present[group]), loss);
+}
+
+for (const release of RELEASES) {
+  const { lone, cluster } = readManifest(release);
+  describe(`the data of a lone node of ${release.commit}, killed at its work`, () => testLone(release, lone));
+  describe(`the data of three nodes of ${release.commit}, of which one was away when the others were killed`, () =>
+    testCluster(release, cluster));
+}

@@ -1,9 +1,9 @@
-/** What is to be read back from the data directories of the release: `test/fixtures/released/manifest.json`. */
+/** What is to be read back from the data directories of a release: `test/fixtures/released/COMMIT/manifest.json`. */
 
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { fixtures } from './package.ts';
+import { replyShown, type Terminal } from '../nemesis/terminal.ts';
+import { fixtureOf, type Release } from './package.ts';
 
 /** Text as it is, other bytes in base64. */
 export type Key = string | { readonly base64: string };
@@ -22,6 +22,14 @@ export interface Entry {
   readonly context?: string;
 }
 
+/** A command, with the reply that the release gave. */
+export interface Probe {
+  readonly words: readonly string[];
+  /** For a reply without a defined order: the number of adjacent elements that are sorted as one. */
+  readonly sortBy?: number;
+  readonly reply: Bytes;
+}
+
 export interface Directories {
   /** The nodes; each has a folder of its name in the archive. */
   readonly nodes: readonly string[];
@@ -29,7 +37,16 @@ export interface Directories {
   readonly settings: Readonly<Record<string, unknown>>;
   /** Policies set at run time, by prefix, as DURE.POLICY LIST tells them. */
   readonly policies: Readonly<Record<string, string>>;
+  /** The strings of database 0. */
   readonly entries: readonly Entry[];
+  /** The other keys of database 0. */
+  readonly collections?: readonly string[];
+  /** Commands that read everything else, in order, on one connection. */
+  readonly reads?: readonly Probe[];
+  /** The same for keys whose last acknowledged write is stored only in a redo record. */
+  readonly unapplied?: readonly Probe[];
+  /** Commands that change the data and read it again, with the replies of the release after it had reopened the directories. */
+  readonly updates?: readonly Probe[];
 }
 
 export interface Manifest {
@@ -55,6 +72,17 @@ export function keyBytes(key: Key): Buffer {
   return typeof key === 'string' ? Buffer.from(key) : Buffer.from(key.base64, 'base64');
 }
 
-export function readManifest(): Manifest {
-  return JSON.parse(readFileSync(join(fixtures, 'manifest.json'), 'utf8')) as Manifest;
+/** Sends the command of a probe, and returns the reply in the form that the manifest keeps. */
+export async function replyTo(terminal: Terminal, { words, sortBy }: Omit<Probe, 'reply'>): Promise<Bytes> {
+  const { reply } = await terminal.ask(...words);
+  if (reply instanceof Uint8Array) return shown(reply);
+  if (sortBy === undefined || !Array.isArray(reply)) return shown(Buffer.from(replyShown(reply)));
+  const groups = Array.from({ length: reply.length / sortBy }, (_, i) =>
+    replyShown(reply.slice(i * sortBy, (i + 1) * sortBy)),
+  );
+  return shown(Buffer.from(groups.sort().join(' ')));
+}
+
+export function readManifest(release: Release): Manifest {
+  return JSON.parse(readFileSync(fixtureOf(release, 'manifest.json'), 'utf8')) as Manifest;
 }

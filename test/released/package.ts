@@ -1,5 +1,5 @@
 /**
- * The package that was released (`test/fixtures/released/package.tar.br`), put where a program would have it: under
+ * The package of a release (`test/fixtures/released/COMMIT/package.tar.br`), put where a program would have it: under
  * `node_modules/dure` of a folder, beside what it depends on, which is taken from this checkout.
  */
 
@@ -11,15 +11,35 @@ import { fileURLToPath } from 'node:url';
 import { brotliDecompressSync } from 'node:zlib';
 
 const own = fileURLToPath(new URL('../../node_modules/', import.meta.url));
-export const fixtures: string = fileURLToPath(new URL('../fixtures/released/', import.meta.url));
+
+export interface Release {
+  readonly commit: string;
+  /** The latest peer protocol that it speaks. */
+  readonly protocol: number;
+}
+
+export const FIRST_RELEASE: Release = { commit: '37bd41f', protocol: 5 };
+export const SECOND_RELEASE: Release = { commit: 'cfb33fa1', protocol: 6 };
+export const RELEASES: readonly Release[] = [FIRST_RELEASE, SECOND_RELEASE];
+
+export function releaseNamed(commit: string | undefined): Release {
+  const release = RELEASES.find((each) => each.commit === commit);
+  assert.ok(release, `name a release: ${RELEASES.map((each) => each.commit).join(' or ')}`);
+  return release;
+}
+
+/** The path of one of the files that a release made. */
+export function fixtureOf({ commit }: Release, name: string): string {
+  return fileURLToPath(new URL(`../fixtures/released/${commit}/${name}`, import.meta.url));
+}
 
 /** Only its autoscaler on Kubernetes loads it. */
 const optional = new Set(['@kubernetes/client-node']);
 
 /** Unpacks an archive of the fixtures into a folder, which is made. */
-export function unpack(name: string, directory: string): void {
+export function unpack(release: Release, name: string, directory: string): void {
   mkdirSync(directory, { recursive: true });
-  const input = brotliDecompressSync(readFileSync(join(fixtures, name)));
+  const input = brotliDecompressSync(readFileSync(fixtureOf(release, name)));
   execFileSync('tar', ['-C', directory, '-x'], { input });
 }
 
@@ -33,9 +53,9 @@ export interface ReleasedPackage {
 }
 
 /** Makes a project of `directory`, with the released package installed. */
-export function installReleased(directory: string): ReleasedPackage {
+export function installReleased(release: Release, directory: string): ReleasedPackage {
   const modules = join(directory, 'node_modules');
-  unpack('package.tar.br', modules);
+  unpack(release, 'package.tar.br', modules);
   const root = join(modules, 'dure');
   const { dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
     dependencies: Record<string, string>;

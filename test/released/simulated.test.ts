@@ -19,11 +19,11 @@ import type { PolicyTable } from '../../src/coordinator/policy.ts';
 import type { place } from '../../src/ring/placement.ts';
 import { Table } from '../../src/ring/table.ts';
 import { PROTOCOL_VERSION } from '../../src/wire/frame.ts';
-import { installReleased } from './package.ts';
+import { FIRST_RELEASE, installReleased } from './package.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dure-simulated-release-'));
 after(() => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }));
-const { root } = installReleased(directory);
+const { root } = installReleased(FIRST_RELEASE, directory);
 
 interface Released {
   readonly Node: new (...given: Parameters<NodeFactory>) => SimulatedNode;

@@ -1,5 +1,5 @@
 /**
- * What users of the release hold on to is still there: settings with their defaults, the command line, exports and
+ * What users of each release hold on to is still there: settings with their defaults, the command line, exports and
  * types. Additions are fine; what is missing is named, with what a user would lose. (What running nodes show is
  * compared in `data.test.ts`, which has some.)
  */
@@ -10,8 +10,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { makeAuthority } from '../../src/adapters/authority.ts';
 import { DURE, run } from '../support/process.ts';
-import { installReleased } from './package.ts';
+import { installReleased, RELEASES, type Release } from './package.ts';
 import { presentModules } from './programs.ts';
 import {
   commandLineOf,
@@ -23,9 +24,15 @@ import {
   type SettingSurface,
 } from './surface.ts';
 
-const surface = readSurface();
 const directory = mkdtempSync(join(tmpdir(), 'dure-surface-'));
 after(() => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }));
+
+/** The files that settings name. */
+const authority = makeAuthority('dure');
+const files = { password: 'none of yours', 'authority.crt': authority.cert, 'authority.key': authority.key };
+for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text);
+
+let commandLine: readonly string[] | undefined;
 
 type Settings = Readonly<Record<string, SettingSurface>>;
 
@@ -50,16 +57,26 @@ function waysToSay(settings: Settings): { file: string; flags: string[]; env: Re
   };
 }
 
-describe('what users of the release hold on to', () => {
+async function checkSettings(settings: Settings): Promise<void> {
+  const { file, flags, env } = waysToSay(settings);
+  // All three are read, and every problem of any of them is told.
+  const { code, stderr } = await run([...DURE, 'config', 'check', '--config', file, ...flags], {
+    env,
+    cwd: directory,
+  });
+  assert.equal(code, 0, `a node with this configuration of the release would not start:\n${stderr}`);
+  const strange = Object.keys(env).filter((name) => stderr.includes(`the variable ${name} is not a setting`));
+  nothingLost(strange, 'nodes would start without what these variables say');
+}
+
+function testSurface(release: Release): void {
+  const surface = readSurface(release);
+
   it('every setting is taken, with its default, from a file, a flag and a variable', async () => {
-    const { file, flags, env } = waysToSay(surface.settings);
-    // All three are read, and every problem of any of them is told.
-    const { code, stderr } = await run([...DURE, 'config', 'check', '--config', file, ...flags], { env });
-    assert.equal(code, 0, `a node with this configuration of the release would not start:\n${stderr}`);
-    const strange = Object.keys(env).filter((name) =>
-      stderr.includes(`the variable ${name} is not a setting`),
-    );
-    nothingLost(strange, 'nodes would start without what these variables say');
+    const { passwordFile, ...settings } = surface.settings;
+    await checkSettings(settings);
+    // It excludes `password`.
+    if (passwordFile) await checkSettings({ passwordFile });
   });
 
   it('and so is every setting of the autoscaler', async () => {
@@ -75,7 +92,8 @@ describe('what users of the release hold on to', () => {
   });
 
   it('every command of the command line has its flags', () => {
-    const lost = missing(surface.commandLine, commandLineOf(presentCli));
+    commandLine ??= commandLineOf(presentCli);
+    const lost = missing(surface.commandLine, commandLine);
     nothingLost(lost, 'scripts that say this on the command line would fail');
   });
 
@@ -85,11 +103,12 @@ describe('what users of the release hold on to', () => {
   });
 
   it('a program with all types of the release is one for the release, too', async () => {
-    const { directory: program } = installReleased(join(directory, 'program'));
+    const { directory: program, root } = installReleased(release, join(directory, release.commit));
     const text = readFileSync(new URL('./consumer.ts', import.meta.url), 'utf8');
     const theirs = text.replaceAll("'../../client/index.ts'", "'dure/client'");
     writeFileSync(join(program, 'consumer.ts'), theirs.replaceAll("'../../embed/index.ts'", "'dure'"));
     writeFileSync(join(program, 'inputs.ts'), inputs);
+    writeFileSync(join(program, 'names.ts'), importsOfEveryName(root));
     const compilerOptions = {
       target: 'es2024',
       lib: ['es2024', 'esnext.collection'],
@@ -106,9 +125,23 @@ describe('what users of the release hold on to', () => {
     const { code, stdout } = await run([tsc, '-p', program], { timeoutMs: 120_000 });
     assert.equal(code, 0, `programs written for the types of the release would not compile:\n${stdout}`);
   });
-});
+}
 
 const client = fileURLToPath(new URL('../../client/index.ts', import.meta.url));
+
+/** A module that takes from the present code every name, of a type or a value, that the package at `root` exports. */
+function importsOfEveryName(root: string): string {
+  const lines = ['client', 'embed'].map((part) => {
+    const declared = readFileSync(join(root, 'dist', part, 'index.d.ts'), 'utf8');
+    const names = [...declared.matchAll(/^export (?:type )?\{(.*?)\}/gms)].flatMap(
+      ([, list]) => list!.match(/\b(?!type\b)\w+/g)!,
+    );
+    assert.ok(names.length > 30, declared);
+    const present = fileURLToPath(new URL(`../../${part}/index.ts`, import.meta.url));
+    return `import type { ${names.map((name) => `${name} as ${part}${name}`).join(', ')} } from '${present}';`;
+  });
+  return lines.join('\n');
+}
 
 /** Whatever the client of the release took must be taken, and what it told must be told: name by name. */
 const inputs = `
@@ -135,3 +168,6 @@ export type Outputs = [
   Told<New.BatchResult<Value>, Old.BatchResult<Value>>,
 ];
 `;
+
+for (const release of RELEASES)
+  describe(`what users of ${release.commit} hold on to`, () => testSurface(release));

@@ -1,15 +1,14 @@
 /**
  * What programs, scripts and dashboards of users hold on to, as a running node and the command line show it: commands,
- * settings, flags, HTTP, metrics, exports. `test/fixtures/released/surface.json` is that of the release.
+ * settings, flags, HTTP, metrics, exports. `test/fixtures/released/COMMIT/surface.json` is that of a release.
  */
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { type RespValue, SimpleString } from '../../src/resp/value.ts';
 import type { Nodes } from './nodes.ts';
-import { fixtures } from './package.ts';
+import { fixtureOf, type Release } from './package.ts';
 import type { Modules } from './programs.ts';
 
 /** As COMMAND tells it. */
@@ -49,8 +48,8 @@ export interface Surface extends LiveSurface {
   readonly exports: readonly string[];
 }
 
-export function readSurface(): Surface {
-  return JSON.parse(readFileSync(join(fixtures, 'surface.json'), 'utf8')) as Surface;
+export function readSurface(release: Release): Surface {
+  return JSON.parse(readFileSync(fixtureOf(release, 'surface.json'), 'utf8')) as Surface;
 }
 
 /** What of the release is not there any more. */

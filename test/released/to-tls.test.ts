@@ -14,7 +14,7 @@ import { DURE } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 import { Load } from './load.ts';
 import { Nodes } from './nodes.ts';
-import { installReleased } from './package.ts';
+import { FIRST_RELEASE, installReleased } from './package.ts';
 import { presentModules } from './programs.ts';
 
 const names = ['n1', 'n2', 'n3'];
@@ -36,7 +36,7 @@ describe('from the release to TLS between nodes, one node at a time', () => {
   before(async () => {
     writeFileSync(peers.authorityFile, cert);
     writeFileSync(peers.authorityKeyFile, key);
-    const { command } = installReleased(join(directory, 'program'));
+    const { command } = installReleased(FIRST_RELEASE, join(directory, 'program'));
     await nodes.choosePorts();
     for (const name of names) nodes.spawn(name, command);
     for (const name of names) await nodes.ready(name);

@@ -17,14 +17,14 @@ import { DURE } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 import { Load } from './load.ts';
 import { Nodes } from './nodes.ts';
-import { installReleased } from './package.ts';
+import { FIRST_RELEASE, installReleased } from './package.ts';
 import { type Modules, presentModules, releasedModules, useClient, useEmbedded } from './programs.ts';
 
 const founders = ['n1', 'n2', 'n3'];
 
 describe('an upgrade from the release, one node at a time', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-upgrade-'));
-  const installed = installReleased(join(directory, 'program'));
+  const installed = installReleased(FIRST_RELEASE, join(directory, 'program'));
   const nodes = new Nodes(directory, [...founders, 'n4', 'app'], {
     partitions: 16,
     // A machine that is busy with other tests is no fault of a release.
