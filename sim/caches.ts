@@ -8,10 +8,10 @@ import { Prng } from '../src/base/prng.ts';
 import type { CachingClient } from '../src/node/api/tracking.ts';
 import { type Row, rowValue } from '../src/rows/row.ts';
 import type { Cluster, Machine, SimulatedNode } from './cluster.ts';
+import { keyOf } from './keys.ts';
 import type { Plan } from './plan.ts';
 import type { Guest } from './run.ts';
 import type { Schedule } from './schedule.ts';
-import { keyOf } from './workload.ts';
 
 const textOf = (row: Row | undefined): string => (row === undefined ? 'nothing' : byteString(rowValue(row)));
 

@@ -78,27 +78,12 @@ export interface FaultsContext {
   readonly wildClocks: boolean | undefined;
 }
 
-/** What nodes can do by now; faults that need it are not drawn before. */
-export interface Abilities {
-  /** A node that lost its memory does not answer reads it cannot vouch for, and is made whole by its peers. */
-  readonly readiness: boolean;
-  /** Replicas become equal without anybody reading, and damaged rows are found and mended. */
-  readonly antiEntropy: boolean;
-  /** A pipe into which everything vanishes is noticed although the peer is heard. */
-  readonly probing: boolean;
-  /** Members come and go. */
-  readonly churn: boolean;
-}
-
-/** Raised as features land. Biased plans (hunts, tests) may draw anything. */
-export const ABILITIES: Abilities = { readiness: true, antiEntropy: true, probing: true, churn: true };
-
 /** Whether replicas of the plan must become equal by themselves, within the time of a recovery. */
 export function isMadeEqual(plan: {
   readonly faults: readonly PlanFault[];
   readonly upkeep: { readonly repairIntervalMs: number };
 }): boolean {
-  return ABILITIES.antiEntropy && plan.upkeep.repairIntervalMs <= 2000 && !hasWildClocks(plan);
+  return plan.upkeep.repairIntervalMs <= 2000 && !hasWildClocks(plan);
 }
 
 /** No clock is further off in a plan without wild clocks, milliseconds. */
@@ -151,15 +136,9 @@ export function isForgetful(kind: FaultKind, durability: 'always' | 'interval'):
 }
 
 /** Whether a promise bears faults of this kind. */
-export function isAllowed(
-  kind: FaultKind,
-  context: Pick<FaultsContext, 'n' | 'w' | 'strict' | 'durability'>,
-): boolean {
-  if (kind === 'half-open') return ABILITIES.probing;
-  if (kind === 'rot' || kind === 'decay') return ABILITIES.antiEntropy && context.w > 1 && context.n > 1;
-  if (!isForgetful(kind, context.durability)) return true;
-  if (context.w <= 1) return false;
-  return ABILITIES.readiness || (kind === 'wipe' && !context.strict);
+export function isAllowed(kind: FaultKind, context: Pick<FaultsContext, 'n' | 'w' | 'durability'>): boolean {
+  if (kind === 'rot' || kind === 'decay') return context.w > 1 && context.n > 1;
+  return !isForgetful(kind, context.durability) || context.w > 1;
 }
 
 function drawDuration(prng: Prng, kind: FaultKind): number {

@@ -86,12 +86,14 @@ export interface OpRecord {
   returnedAt: Micros;
   returnOrder: number;
   outcome: OpOutcome;
-  /** Code of the error, if one was answered. */
+  /** The first word of the error reply, such as `TRYAGAIN`, if there was one. */
   code: string;
-  /** Of a read: the id in the value read; 0 for no such key. */
+  /** Of a read or GETDEL: the id in the value read; 0 for no such key. Of a token: its place. */
   seen: number;
-  /** Of a read that found a row: its stamp. */
-  seenStamp: Stamp | undefined;
+  /** A command or transaction on two keys of one slot found a state that no atomic write leaves. */
+  isTorn: boolean;
+  /** Requests before it in its pipeline, for which it may have to wait. */
+  readonly queuedBehind: number;
   /** Of `versions`: the ids in all values it was given, upwards. */
   seenAll: readonly number[];
   /** Of a write under policy `siblings`: the ids in the values its context came with. */
@@ -113,8 +115,13 @@ export interface OpRecord {
 }
 
 /** The value a request writes. */
-export function requestValue(id: number, padBytes: number): Uint8Array {
-  return bytesOf(`v${id}.${'.'.repeat(padBytes)}`);
+export function requestText(id: number, padBytes: number): string {
+  return `v${id}.${'.'.repeat(padBytes)}`;
+}
+
+/** `idOf` for text. */
+export function idIn(text: string): number {
+  return Number(/^v(\d+)\./.exec(text)?.[1] ?? 0);
 }
 
 /** The request a value came from; 0 if it is none of ours. */

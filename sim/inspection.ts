@@ -24,7 +24,7 @@ import {
 import type { Topology } from '../src/topology/topology.ts';
 import type { Cluster, Machine } from './cluster.ts';
 import { FLOOR_KEY, FLOORS_KEY, HINT_PREFIX, stampText } from './history.ts';
-import { keyOf } from './workload.ts';
+import { keyOf } from './keys.ts';
 
 /** A replica of a key, and what its disk holds. A damaged row counts as none. */
 export interface ReplicaState {

@@ -8,6 +8,7 @@
  */
 
 import { Prng } from '../src/base/prng.ts';
+import type { Policy } from '../src/coordinator/policy.ts';
 import type { PartLimits } from '../src/rows/parts.ts';
 import { type ChurnPlan, drawChurn, type PlanChange } from './churn-plan.ts';
 import type { ClockFaults } from './clock.ts';
@@ -18,21 +19,30 @@ import {
   drawCollectionOps,
 } from './collection-plan.ts';
 import type { DiskProfile } from './disk.ts';
-import { ABILITIES, drawFaults, FAULT_KINDS, type FaultKind, type PlanFault } from './faults.ts';
+import { drawFaults, FAULT_KINDS, type FaultKind, type PlanFault } from './faults.ts';
 import type { NetworkProfile } from './network.ts';
 
+/**
+ * What a client asks for; `commands.ts` has the Redis commands.
+ *
+ * - Registers: `read`, `versions`, `write`, `expire` (a write with a time to live), `setnx`, `exists`, `del`, and `delete`: a
+ *   blind tombstone that names its request, so that oracles know its timestamp.
+ * - Counters: `incr`, and `sum` to read one.
+ * - Tokens: `place`, `rename`, `locate`.
+ * - Sessions: `open`, `renew`, `check`.
+ */
 export type OpKind =
-  | 'read'
-  | 'versions'
-  | 'write'
-  | 'delete'
-  | 'expire'
-  | 'setnx'
-  | 'incr'
+  | ('read' | 'versions' | 'write' | 'expire' | 'setnx' | 'exists' | 'del' | 'delete')
+  | ('incr' | 'sum')
+  | ('place' | 'rename' | 'locate')
+  | ('open' | 'renew' | 'check')
   | 'flush'
   | 'collection';
 
-/** One request of a client: when, from which node, what. Its value is unique and made from its place. */
+/**
+ * One request of a client: when, from which node, what. Its value is unique and made from its place. Consecutive requests with
+ * the same time and node are one pipeline.
+ */
 export interface PlanOp {
   readonly atMs: number;
   /** The node the client talks to; if it is down, the next one that is up. */
@@ -42,7 +52,7 @@ export interface PlanOp {
   readonly key: number;
   /** Bytes the value is padded with. */
   readonly padBytes?: number;
-  /** For `expire`: how long the value lives. */
+  /** For `expire` and `open`: how long the value lives. */
   readonly ttlMs?: number;
   /**
    * Under policy `siblings`: who asks. A client keeps the context of its last `versions` of a key, however old,
@@ -53,6 +63,12 @@ export interface PlanOp {
   readonly collection?: CollectionRequest;
   /** The write is under `last-write-wins` although the plan is not. */
   readonly plain?: true;
+  /** The command to use, where several can express the request. */
+  readonly command?: 'MGET' | 'MSET' | 'MULTI' | 'GETDEL' | 'PEXPIRE' | 'PERSIST';
+  /** The request names the plan's policy itself, with DURE.WITH or DURE.CONSISTENCY. */
+  readonly namesPolicy?: true;
+  /** For `rename`: the place that the token moves to. */
+  readonly to?: 1 | 2;
 }
 
 /** What is drawn of a plan whose keys are under policy `siblings`. */
@@ -96,6 +112,8 @@ export interface Plan {
   readonly clocks: readonly ClockFaults[];
   readonly upkeep: Upkeep;
   readonly keys: number;
+  /** The first so many registers are always written together with a twin in their slot. */
+  readonly twinned?: number;
   readonly ops: readonly PlanOp[];
   readonly faults: readonly PlanFault[];
 }
@@ -172,7 +190,7 @@ export function drawPlan(seed: number, given?: PlanBias): Plan {
   // A sequence of its own: what else is drawn stays as it was before there were siblings.
   const dial = new Prng(seed ^ 0x51b1);
   const churnDial = new Prng(seed ^ 0x70b0);
-  const churns = bias.churn ?? (ABILITIES.churn && given === undefined && churnDial.chance(0.3));
+  const churns = bias.churn ?? (given === undefined && churnDial.chance(0.3));
   const churn =
     churns && nodes > 1
       ? drawChurn(churnDial, { nodes, w, durationMs, kinds: bias.changeKinds, count: bias.changes })
@@ -372,6 +390,11 @@ function drawKind(weights: readonly [OpKind, number][], draw: number): OpKind {
     if (left < 0) return kind;
   }
   return weights[0]![0];
+}
+
+/** The policy of every key of a plan. */
+export function policyOfPlan({ r, w, strict, siblings }: Plan): Policy {
+  return siblings === undefined ? { r, w, strict } : { r, w, strict, conflicts: 'siblings' };
 }
 
 /** Whether each key is to be linearizable. */

@@ -10,7 +10,7 @@
 import type { Table } from '../src/ring/table.ts';
 import type { Churn } from './churn.ts';
 import type { Cluster } from './cluster.ts';
-import { ABILITIES, hasWildClocks, isMadeEqual } from './faults.ts';
+import { hasWildClocks, isMadeEqual } from './faults.ts';
 import {
   differenceOf,
   greatestFloor,
@@ -130,7 +130,7 @@ export class Recovery {
       () => this.#unready(),
       () => (isWild ? [] : this.#unfinished()),
       () => (isWild ? [] : this.#open()),
-      () => (ABILITIES.readiness ? this.#unsure(isWild) : []),
+      () => this.#unsure(isWild),
       () => (!isWild && isMadeEqual(this.#plan) ? this.#differences() : []),
     ];
     for (const ask of questions) {

@@ -8,7 +8,7 @@
  */
 
 import type { CodedError } from '../src/base/errors.ts';
-import { type Policy, PolicyTable } from '../src/coordinator/policy.ts';
+import { PolicyTable } from '../src/coordinator/policy.ts';
 import { type Member, NODE_LIMITS_DEFAULT, type NodeOptions } from '../src/node/api/options.ts';
 import { Node } from '../src/node/node.ts';
 import { place } from '../src/ring/placement.ts';
@@ -31,11 +31,12 @@ import {
 import { Nemesis } from './nemesis.ts';
 import { ORACLES } from './oracles/all.ts';
 import type { Finding, RunRecord } from './oracles/oracle.ts';
-import type { Plan } from './plan.ts';
+import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
 import { Recovery } from './recovery.ts';
+import { OPERATIONS } from './resp.ts';
 import { Schedule } from './schedule.ts';
 import { Trace, type TraceSink } from './trace.ts';
-import { hasTwins, keyOf, SIM_UPDATES, twinOf, Workload } from './workload.ts';
+import { Workload } from './workload.ts';
 
 /** The real node. */
 export const NODE_FACTORY: NodeFactory = (options, ports) => new Node(options, ports);
@@ -103,11 +104,6 @@ export function simTable(nodes: number, n: number, zones = 1): Table {
   return table;
 }
 
-/** The policy of every key of a plan. */
-function policyOfPlan({ r, w, strict, siblings }: Plan): Policy {
-  return siblings === undefined ? { r, w, strict } : { r, w, strict, conflicts: 'siblings' };
-}
-
 /** Options of a node under a plan. */
 export function simOptions(plan: Plan, index: number): NodeOptions {
   const zones = zonesOf(plan);
@@ -132,7 +128,7 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
       // Two clocks each 200 ms off, each drifting a little, may be 450 ms apart.
       clockOffsetMaxMs: 1000,
     },
-    updates: SIM_UPDATES,
+    updates: OPERATIONS,
   };
 }
 
@@ -178,7 +174,7 @@ class Run {
     for (const machine of this.#cluster.machines) {
       machine.disk.onEntry = (key, value) => this.#witness.entry(this.#schedule.now, key, value);
     }
-    this.#workload = new Workload(this.#schedule, this.#trace, this.#cluster);
+    this.#workload = new Workload(this.#schedule, this.#trace, this.#cluster, plan);
     this.#witness.addedAgain = this.#workload.addedAgain;
     this.#nemesis = new Nemesis(this.#schedule, this.#trace, this.#cluster, plan);
     this.#churn = new Churn(
@@ -203,7 +199,7 @@ class Run {
     for (const machine of this.#cluster.present) this.#cluster.start(machine.index);
     this.#nemesis.begin(START_MS);
     this.#churn.begin(START_MS);
-    this.#workload.begin(plan, START_MS);
+    this.#workload.begin(START_MS);
     this.#guest?.begin(this.#cluster, this.#schedule);
     this.#watchBounds();
     const lastMs = Math.max(
@@ -346,32 +342,34 @@ class Run {
     // One by one where limits are small, so that none is refused.
     const oneByOne = plan.requestsMax < 100 || plan.network.queueFramesMax < 100;
     const policy = { ...policyOfPlan(plan), r: plan.n };
-    const kind = plan.siblings === undefined ? ('read' as const) : ('versions' as const);
-    const options = { timeoutMs: FINAL_TIMEOUT_MS, phase };
-    for (let key = 0; key < this.#keys; key++) {
-      const everywhere = phase === 'quorum' || phase === 'meet';
-      const readers = everywhere
-        ? this.#cluster.present.map((machine) => machine.index)
-        : [this.#readerOf(key)];
+    const options = { timeoutMs: FINAL_TIMEOUT_MS, phase, ...(phase === 'quorum' ? {} : { policy }) };
+    const everywhere = phase === 'quorum' || phase === 'meet';
+    for (const op of this.#finalReads(phase)) {
+      const readers = everywhere ? this.#cluster.present.map(({ index }) => index) : [this.#readerOf(op.key)];
       for (const node of readers) {
-        const op = { atMs: 0, node, kind, key };
-        this.#workload.invoke(op, phase === 'quorum' ? options : { ...options, policy });
+        this.#workload.invoke({ ...op, node }, options);
         if (oneByOne) this.#waitForRequests();
       }
-      if (phase === 'repair') this.#readCounter(key, this.#readerOf(key), policy, !hasWildClocks(plan));
-      if (phase === 'meet') for (const node of readers) this.#readCounter(key, node, policy, false);
       if (oneByOne) this.#advance(50);
     }
-    for (const key of this.#collections) {
-      const everywhere = phase === 'quorum' || phase === 'meet';
-      const readers = everywhere ? this.#cluster.present.map(({ index }) => index) : [this.#readerOf(key)];
-      for (const node of readers) {
-        const op = collectionRead(key, node, 'read', phase === 'quorum');
-        this.#workload.invoke(op, phase === 'quorum' ? options : { ...options, policy });
-        if (oneByOne) this.#waitForRequests();
-      }
-    }
     this.#waitForRequests();
+  }
+
+  /** One read of each key. Counters, tokens and sessions are read only where the read repairs them. */
+  #finalReads(phase: Phase): PlanOp[] {
+    const kind = this.#plan.siblings === undefined ? ('read' as const) : ('versions' as const);
+    const others = phase === 'repair' || phase === 'meet' ? this.#plan.ops : [];
+    const readsOf = (written: PlanOp['kind'], read: PlanOp['kind']): PlanOp[] => {
+      const keys = new Set(others.flatMap((op) => (op.kind === written ? op.key : [])));
+      return [...keys].map((key) => ({ atMs: 0, node: 0, kind: read, key }));
+    };
+    return [
+      ...Array.from({ length: this.#keys }, (_, key) => ({ atMs: 0, node: 0, kind, key })),
+      ...readsOf('incr', 'sum'),
+      ...readsOf('place', 'locate'),
+      ...readsOf('open', 'check'),
+      ...[...this.#collections].map((key) => collectionRead(key, 0, 'read', phase === 'quorum')),
+    ];
   }
 
   /** Groups of streams are given what they were not given yet. */
@@ -386,18 +384,6 @@ class Run {
   #readerOf(key: number): number {
     const { present } = this.#cluster;
     return present[key % present.length]!.index;
-  }
-
-  #readCounter(key: number, index: number, policy: Policy, mustSucceed: boolean): void {
-    const counter = keyOf('incr', key);
-    for (const name of hasTwins(this.#plan) ? [counter, twinOf(counter)] : [counter]) {
-      this.#cluster.input(this.#cluster.machines[index]!, (node) =>
-        node.read(name, { policy, timeoutMs: FINAL_TIMEOUT_MS }, (error) => {
-          if (!error || !mustSucceed) return;
-          this.#cluster.faults.push(`after healing a read of ${name} at R=N failed: ${error.message}`);
-        }),
-      );
-    }
   }
 
   /** Lists the whole cluster's keys in small pages from one node, and counts them from another. */

@@ -54,6 +54,7 @@ import { isSiblingsRow, versionsOfRow } from '../src/rows/siblings.ts';
 import { Cluster, type Machine, type SimulatedNode } from './cluster.ts';
 import { DISK_PROFILE_CALM, type DiskSnapshot } from './disk.ts';
 import { floorOn, inspectHints, inspectHorizon, isGone } from './inspection.ts';
+import { OPERATIONS } from './resp.ts';
 import { NODE_FACTORY, simMembers, simTable } from './run.ts';
 import { ScenarioMembers } from './scenario-members.ts';
 import {
@@ -67,7 +68,6 @@ import {
 } from './scenario-words.ts';
 import { Schedule } from './schedule.ts';
 import { Trace, type TraceSink } from './trace.ts';
-import { SIM_UPDATES } from './workload.ts';
 
 export { ScenarioError } from './scenario-words.ts';
 
@@ -184,7 +184,7 @@ class Story {
         policies: new PolicyTable(policy, [], n),
         durability: durability === 'always' ? ('always' as const) : ('interval' as const),
         limits: { ...NODE_LIMITS_DEFAULT, ...this.#limits, requestTimeoutMs: timeout },
-        updates: SIM_UPDATES,
+        updates: OPERATIONS,
       }),
       tickUs: 5000,
       turnUs: 0,
@@ -268,10 +268,12 @@ class Story {
         node.read(key, options, (error, row) => done(error, row ? byteString(rowValue(row)) : 'nothing'));
         break;
       case 'setnx':
-      case 'incr':
-        node.update(key, `sim-${verb}`, [bytesOf(value)], options, (error, reply) =>
-          done(error, String(reply)),
+        node.update(key, 'set', [value, 'N', '0'].map(bytesOf), options, (error, reply) =>
+          done(error, String(reply ?? 0)),
         );
+        break;
+      case 'incr':
+        node.update(key, 'incr', [bytesOf('1')], options, (error, reply) => done(error, String(reply)));
         break;
       case 'flush':
         node.flush(options, wrote);

@@ -1,81 +1,29 @@
 /**
- * The workload: virtual clients that send a plan's requests and write down what they were told.
+ * The workload: virtual clients that send a plan's requests as Redis commands and record the replies.
  *
  * A client whose node is down goes to the next one that is up. When a process ends under a request,
  * its client saw the connection break: the outcome is unknown.
  */
 
-import { type ByteString, byteString, bytesOf } from '../src/base/bytes.ts';
-import type { CodedError } from '../src/base/errors.ts';
-import type { Program, RequestOptions, UpdateFunction, UpdateReply, Versions } from '../src/node/api/api.ts';
-import { KIND_STRING, KIND_TOMBSTONE, ROW_HEADER_BYTES, type Row, rowStamp } from '../src/rows/row.ts';
+import { bytesOfBase64Url } from '../src/base/base64.ts';
+import { bytesOf } from '../src/base/bytes.ts';
+import { replyOfError } from '../src/commands/replies.ts';
+import type { Policy } from '../src/coordinator/policy.ts';
+import { ErrorReply } from '../src/resp/value.ts';
+import { KIND_TOMBSTONE } from '../src/rows/row.ts';
 import type { Cluster, Machine, SimulatedNode } from './cluster.ts';
 import { familyOf } from './collection-plan.ts';
-import { COLLECTION_OPERATIONS, sendToCollection } from './collections.ts';
-import { idOf, type OpRecord, type Phase, requestValue, toldText } from './history.ts';
-import { isJudgedAsRegisters, type Plan, type PlanOp } from './plan.ts';
+import { type Observation, requestOf, resultOf, wireCommands } from './commands.ts';
+import { type OpRecord, type Phase, requestText, toldText } from './history.ts';
+import { keyOf } from './keys.ts';
+import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
+import { type Exchange, sendPipeline } from './resp.ts';
 import type { Micros, Schedule } from './schedule.ts';
 import { EVENT, type Trace } from './trace.ts';
 
-/** What a transaction answers that found another one half done. */
-export const HALF_SEEN = -1;
-
-/** A key in the slot of another, which is always written with it. */
-export function twinOf(key: ByteString): ByteString {
-  return `{${key}}twin`;
-}
-
-/** Whether counters of a run stand in two keys each: a transaction, all of it or nothing. */
-export function hasTwins(plan: Plan): boolean {
-  return plan.seed % 2 === 1 && isJudgedAsRegisters(plan);
-}
-
-/** Read-modify-writes every simulated node knows. */
-export const SIM_UPDATES: ReadonlyMap<string, UpdateFunction | Program> = new Map<
-  string,
-  UpdateFunction | Program
->([
-  ...COLLECTION_OPERATIONS,
-  [
-    'sim-setnx',
-    (current, args) =>
-      current === undefined
-        ? { reply: 1, body: { kind: KIND_STRING, value: args[0]!, expireAt: 0 } }
-        : { reply: 0 },
-  ],
-  [
-    'sim-incr',
-    (current) => {
-      const next = (current === undefined ? 0 : Number(byteString(current.value))) + 1;
-      return { reply: next, body: { kind: KIND_STRING, value: bytesOf(String(next)), expireAt: 0 } };
-    },
-  ],
-  [
-    'sim-incr-two',
-    {
-      keysOf: ([key]) => [byteString(key!), twinOf(byteString(key!))],
-      run: (view, [key]) => {
-        const keys = [byteString(key!), twinOf(byteString(key!))];
-        const [one, two] = keys.map((each) => Number(byteString(view.get(each)?.value ?? bytesOf('0'))));
-        const next = Math.max(one!, two!) + 1;
-        for (const each of keys) {
-          view.put(each, { kind: KIND_STRING, value: bytesOf(String(next)), expireAt: 0 }, true);
-        }
-        return one === two ? next : HALF_SEEN;
-      },
-    },
-  ],
-]);
-
-/** The key of a request: registers, counters and collections do not share keys. */
-export function keyOf(kind: PlanOp['kind'], key: number): ByteString {
-  if (kind === 'collection') return familyOf(key);
-  return kind === 'incr' ? `counter${key}` : `key${key}`;
-}
-
 /** What a client keeps of a key it read. */
 interface Ticket {
-  readonly context: Uint8Array;
+  readonly context: string;
   readonly seen: readonly number[];
 }
 
@@ -84,18 +32,34 @@ export function isReadKind(kind: PlanOp['kind']): boolean {
   return kind === 'read' || kind === 'versions';
 }
 
+const readOnlyKinds: ReadonlySet<PlanOp['kind']> = new Set(['exists', 'sum', 'locate', 'check']);
+
 /** Whether a request changes nothing. */
 function isLook({ kind, collection }: Pick<OpRecord, 'kind' | 'collection'>): boolean {
-  return isReadKind(kind) || collection?.deed === 'read';
+  return isReadKind(kind) || readOnlyKinds.has(kind) || collection?.deed === 'read';
 }
 
 /** What a request may say beyond the plan. */
-export interface InvokeOptions extends RequestOptions {
+export interface InvokeOptions {
   readonly phase?: Phase;
+  readonly policy?: Policy;
+  readonly timeoutMs?: number;
+}
+
+/** Splits requests into pipelines: runs of requests with the same time and node. */
+function pipelinesOf(ops: readonly PlanOp[]): PlanOp[][] {
+  const pipelines: PlanOp[][] = [];
+  for (const op of ops) {
+    const last = pipelines.at(-1) ?? [];
+    if (last[0]?.atMs === op.atMs && last[0].node === op.node) last.push(op);
+    else pipelines.push([op]);
+  }
+  return pipelines;
 }
 
 /** What the log says of a request's client. */
-function wordsOf({ client, plain, collection }: PlanOp): string {
+function wordsOf({ client, plain, collection, command }: PlanOp): string {
+  if (command !== undefined) return ` by ${command}`;
   if (collection !== undefined) return ` ${collection.deed} ${collection.name}`;
   if (plain) return ' plain';
   return client === undefined ? '' : ` of client ${client}`;
@@ -112,15 +76,14 @@ export class Workload {
   readonly #schedule: Schedule;
   readonly #trace: Trace;
   readonly #cluster: Cluster;
-  /** Of the plan. */
-  #seed = 0;
-  #hasTwins = false;
+  readonly #plan: Plan;
   #order = 0;
   #underway: Set<OpRecord> = new Set();
   /** The last context of each client and key. */
   readonly #tickets: Map<string, Ticket> = new Map();
 
-  constructor(schedule: Schedule, trace: Trace, cluster: Cluster) {
+  constructor(schedule: Schedule, trace: Trace, cluster: Cluster, plan: Plan) {
+    this.#plan = plan;
     this.#schedule = schedule;
     this.#trace = trace;
     this.#cluster = cluster;
@@ -131,10 +94,9 @@ export class Workload {
   }
 
   /** Schedules every request of the plan. */
-  begin(plan: Plan, startMs: number): void {
-    this.#seed = plan.seed;
-    this.#hasTwins = hasTwins(plan);
-    for (const op of plan.ops) this.#schedule.at((startMs + op.atMs) * 1000, () => this.invoke(op));
+  begin(startMs: number): void {
+    for (const ops of pipelinesOf(this.#plan.ops))
+      this.#schedule.at((startMs + ops[0]!.atMs) * 1000, () => this.#invokeAll(ops, {}));
   }
 
   /**
@@ -142,8 +104,22 @@ export class Workload {
    * @returns its record, or undefined if every machine is down.
    */
   invoke(op: PlanOp, options: InvokeOptions = {}): OpRecord | undefined {
-    const machine = this.#machineFor(op.node);
-    if (machine === undefined) return undefined;
+    return this.#invokeAll([op], options)[0];
+  }
+
+  /** The same for a pipeline. */
+  #invokeAll(ops: readonly PlanOp[], options: InvokeOptions): OpRecord[] {
+    const machine = this.#machineFor(ops[0]!.node);
+    if (machine === undefined) return [];
+    const records = ops.map((op, at) => this.#record(machine, op, at, options));
+    this.#cluster.input(machine, (node) => {
+      const exchanges = ops.flatMap((op, at) => this.#prepare(node, op, records[at]!, options));
+      sendPipeline(node, exchanges, { timeoutMs: options.timeoutMs });
+    });
+    return records;
+  }
+
+  #record(machine: Machine, op: PlanOp, queuedBehind: number, options: InvokeOptions): OpRecord {
     const isAgain = op.collection?.deed === 'again';
     const target = isAgain ? this.#targetAgain(op) : this.#targetOf(op);
     // Who has nothing to add again reads.
@@ -162,7 +138,8 @@ export class Workload {
       outcome: 'pending',
       code: '',
       seen: 0,
-      seenStamp: undefined,
+      isTorn: false,
+      queuedBehind,
       seenAll: [],
       basis: [],
       plain: op.plain === true,
@@ -183,7 +160,6 @@ export class Workload {
       this.#schedule.now,
       () => `${machine.id} ← #${record.id} ${op.kind} ${keyOf(op.kind, op.key)}${wordsOf(op)}`,
     );
-    this.#cluster.input(machine, (node) => this.#send(node, machine, op, record, options));
     return record;
   }
 
@@ -222,96 +198,60 @@ export class Workload {
     return undefined;
   }
 
-  /** The options of a write: with the context its client has, or under last-write-wins. */
-  #optionsOf(node: SimulatedNode, op: PlanOp, record: OpRecord, given: InvokeOptions): InvokeOptions {
-    if (op.plain) {
-      const { r, w, strict } = node.policyOf(keyOf(op.kind, op.key));
-      return { ...given, policy: { r, w, strict, conflicts: 'last-write-wins' } };
-    }
-    const ticket = op.client === undefined ? undefined : this.#tickets.get(`${op.client} ${op.key}`);
-    if (ticket === undefined || op.kind === 'versions') return given;
-    record.basis = ticket.seen;
-    return { ...given, context: ticket.context };
+  /** The policy that a request names, if any. */
+  #policyOf(op: PlanOp, options: InvokeOptions): Policy | undefined {
+    if (op.plain) return { ...policyOfPlan(this.#plan), conflicts: 'last-write-wins' };
+    return options.policy ?? (op.namesPolicy ? policyOfPlan(this.#plan) : undefined);
   }
 
-  #send(node: SimulatedNode, machine: Machine, op: PlanOp, record: OpRecord, given: InvokeOptions): void {
-    const options = this.#optionsOf(node, op, record, given);
-    const key = keyOf(op.kind, op.key);
-    const answered = (error: CodedError | undefined) => this.#answered(record, error);
-    const value = () => requestValue(record.id, op.padBytes ?? 0);
-    const updated = (error: CodedError | undefined, reply: UpdateReply) => {
-      if (typeof reply === 'number') record.reply = reply;
-      answered(error);
+  /** The commands of a request; none for a `delete`, which is sent here. */
+  #prepare(node: SimulatedNode, op: PlanOp, record: OpRecord, options: InvokeOptions): Exchange[] {
+    const policy = this.#policyOf(op, options);
+    const hasTicket = op.client !== undefined && op.kind !== 'versions';
+    const ticket = hasTicket ? this.#tickets.get(`${op.client} ${op.key}`) : undefined;
+    record.basis = ticket?.seen ?? [];
+    const ttlMs = op.collection?.ttlMs ?? op.ttlMs ?? 0;
+    if (ttlMs > 0) record.expireAt = node.wall() + ttlMs;
+    if (op.kind === 'delete') {
+      this.#delete(node, op, record, policy, ticket);
+      return [];
+    }
+    const request = requestOf(this.#plan, op, record, ticket?.context);
+    const commands = wireCommands(request, policy, options.timeoutMs !== undefined);
+    return [{ commands, done: (replies) => this.#answered(op, record, resultOf(request, replies)) }];
+  }
+
+  /** Calls the node directly: no command writes a tombstone with a value, which tells the witness whose it is. */
+  #delete(node: SimulatedNode, op: PlanOp, record: OpRecord, policy?: Policy, ticket?: Ticket): void {
+    const body = {
+      kind: KIND_TOMBSTONE,
+      value: bytesOf(requestText(record.id, op.padBytes ?? 0)),
+      expireAt: 0,
     };
-    switch (op.kind) {
-      case 'read':
-        node.read(key, options, (error, row) => this.#answeredRead(record, error, row));
-        break;
-      case 'versions':
-        node.readVersions(key, options, (error, read) => this.#answeredVersions(op, record, error, read));
-        break;
-      case 'write':
-        node.write(key, { kind: KIND_STRING, value: value(), expireAt: 0 }, options, answered);
-        break;
-      case 'delete':
-        // A tombstone carries a value too: it tells the witness whose it is.
-        node.write(key, { kind: KIND_TOMBSTONE, value: value(), expireAt: 0 }, options, answered);
-        break;
-      case 'expire': {
-        const expireAt = machine.clock.wall() + (op.ttlMs ?? 100);
-        record.expireAt = expireAt;
-        node.write(key, { kind: KIND_STRING, value: value(), expireAt }, options, answered);
-        break;
-      }
-      case 'setnx':
-        node.update(key, 'sim-setnx', [value()], options, updated);
-        break;
-      case 'incr':
-        if (this.#hasTwins) node.update(key, 'sim-incr-two', [bytesOf(key)], options, updated);
-        else node.update(key, 'sim-incr', [], options, updated);
-        break;
-      case 'collection':
-        if (op.collection!.ttlMs > 0) record.expireAt = machine.clock.wall() + op.collection!.ttlMs;
-        sendToCollection(node, key, familyOf(op.key), record, options, (error, told) => {
-          if (record.outcome === 'pending') record.told = told;
-          answered(error);
-        });
-        break;
-      case 'flush':
-        // All keys of a run are of database 0: FLUSHDB and FLUSHALL come to the same.
-        node.flush(options, answered, this.#seed % 2 === 0 ? 0 : undefined);
-        break;
-    }
+    const options = {
+      ...(policy === undefined ? {} : { policy }),
+      ...(ticket === undefined ? {} : { context: bytesOfBase64Url(ticket.context)! }),
+    };
+    node.write(keyOf(op.kind, op.key), body, options, (error) =>
+      this.#answered(op, record, error === undefined ? {} : replyOfError(error)),
+    );
   }
 
-  #answeredRead(record: OpRecord, error: CodedError | undefined, row: Row | undefined): void {
-    if (record.outcome === 'pending' && error === undefined && row !== undefined) {
-      record.seen = idOf(row, ROW_HEADER_BYTES) || -1;
-      record.seenStamp = rowStamp(row).slice();
-    }
-    this.#answered(record, error);
-  }
-
-  #answeredVersions(
-    op: PlanOp,
-    record: OpRecord,
-    error: CodedError | undefined,
-    read: Versions | undefined,
-  ): void {
-    if (record.outcome === 'pending' && error === undefined && read !== undefined) {
-      const seen = read.versions.map(({ value }) => idOf(value, 0) || -1).sort((a, b) => a - b);
-      record.seenAll = seen;
-      const { context } = read;
-      if (op.client !== undefined) this.#tickets.set(`${op.client} ${op.key}`, { context, seen });
-    }
-    this.#answered(record, error);
-  }
-
-  #answered(record: OpRecord, error: CodedError | undefined): void {
+  #answered(op: PlanOp, record: OpRecord, result: Observation | ErrorReply): void {
     record.answers++;
     if (record.outcome !== 'pending') return;
-    record.code = error?.code ?? '';
-    this.#settle(record, error === undefined ? 'ok' : error.outcome);
+    if (result instanceof ErrorReply) {
+      record.code = result.code;
+      this.#trace.say(this.#schedule.now, () => `#${record.id} ${result.text}`);
+      // As for any Redis client, only the first word tells whether something may have been written.
+      this.#settle(record, isLook(record) ? 'none' : result.code === 'UNKNOWN' ? 'unknown' : 'fail');
+      return;
+    }
+    const { context, ...observed } = result;
+    Object.assign(record, observed);
+    if (context !== undefined && op.client !== undefined)
+      this.#tickets.set(`${op.client} ${op.key}`, { context, seen: record.seenAll });
+    this.#settle(record, 'ok');
   }
 
   #settle(record: OpRecord, outcome: OpRecord['outcome']): void {
@@ -327,6 +267,7 @@ export class Workload {
       if (outcome === 'ok' && record.kind === 'read')
         seen = ` → ${record.seen === 0 ? 'nothing' : `v${record.seen}`}`;
       if (outcome === 'ok' && record.kind === 'versions') seen = ` → [${record.seenAll.join(' ')}]`;
+      if (record.reply !== 0) seen = ` → ${record.reply}`;
       if (record.told !== undefined) seen = ` → ${toldText(record.told)}`;
       return `${this.#cluster.machines[record.node]!.id} → #${record.id} ${outcome} ${record.code}${seen}`;
     });

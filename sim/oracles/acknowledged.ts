@@ -10,9 +10,9 @@
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { compareRowStamp, compareStamps, rowStamp, type Stamp, stampTime } from '../../src/rows/row.ts';
 import { EPOCH_MS } from '../clock.ts';
-import { ABILITIES, hasForgetful, hasWildClocks, isMadeEqual } from '../faults.ts';
+import { hasWildClocks, isMadeEqual } from '../faults.ts';
 import { type OpRecord, stampText } from '../history.ts';
-import { keyOf } from '../workload.ts';
+import { keyOf } from '../keys.ts';
 import { type Finding, type KeyState, opText, type RunRecord } from './oracle.ts';
 import { stampsFollowTime } from './order.ts';
 
@@ -26,9 +26,8 @@ export function judgeAcknowledged(run: RunRecord): Finding[] {
   const inChaos: Newest = new Map();
   const newest: Newest = new Map();
   for (const op of run.history) {
-    if (op.kind === 'read' || op.kind === 'incr' || op.kind === 'flush' || op.outcome !== 'ok') continue;
-    // What becomes of collections is judged in `collections.ts`.
-    if (op.kind === 'collection' || (op.kind === 'setnx' && op.reply !== 1)) continue;
+    const isWrite = op.kind === 'write' || op.kind === 'expire' || op.kind === 'delete';
+    if (op.outcome !== 'ok' || !(isWrite || (op.kind === 'setnx' && op.reply === 1))) continue;
     const stamp = run.witness.stamps.get(op.id);
     if (stamp === undefined) {
       if (mayBeOverwrittenUnseen(run, op)) continue;
@@ -54,7 +53,6 @@ function raise(newest: Newest, op: OpRecord, stamp: Stamp): void {
 
 /** Whether every read after recovery must see every acknowledged write. */
 function readsSeeAll({ plan }: RunRecord): boolean {
-  if (hasForgetful(plan) && !ABILITIES.readiness) return false;
   return plan.r + plan.w > plan.n || isMadeEqual(plan);
 }
 
@@ -76,7 +74,7 @@ function mayBeOverwrittenUnseen(run: RunRecord, op: OpRecord): boolean {
   return run.history.some((other) => {
     if (ordered && other.outcome === 'ok' && other.returnOrder < op.invokeOrder) return false;
     if (other.id === op.id || other.kind === 'read' || other.invokeOrder > op.returnOrder) return false;
-    if (other.kind === 'flush') return true;
+    if (other.kind === 'flush' || (other.kind === 'del' && other.key === op.key)) return true;
     const stamp = other.key === op.key ? run.witness.stamps.get(other.id) : undefined;
     return stamp !== undefined && stampTime(stamp) >= leastTime;
   });
@@ -107,8 +105,9 @@ function judgeReads(run: RunRecord, newest: Newest): Finding[] {
       continue;
     const acknowledged = newest.get(read.key);
     if (acknowledged === undefined || compareStamps(acknowledged.stamp, run.floor) <= 0) continue;
-    if (read.seenStamp !== undefined) {
-      if (compareStamps(read.seenStamp, acknowledged.stamp) >= 0) continue;
+    const seenStamp = run.witness.stamps.get(read.seen);
+    if (seenStamp !== undefined) {
+      if (compareStamps(seenStamp, acknowledged.stamp) >= 0) continue;
     } else {
       const dead = run.witness.deadMax.get(rowKeyOf(keyOf('read', read.key)));
       if (dead !== undefined && compareStamps(dead, acknowledged.stamp) >= 0) continue;
@@ -118,7 +117,7 @@ function judgeReads(run: RunRecord, newest: Newest): Finding[] {
       text:
         `${opText(acknowledged.op)} was acknowledged with stamp ${stampText(acknowledged.stamp)}; after healing ` +
         `a read at R=${run.plan.r} by node ${read.node} (#${read.id}) found ` +
-        (read.seen === 0 ? 'nothing' : `the value of #${read.seen}, stamp ${stampText(read.seenStamp)}`),
+        (read.seen === 0 ? 'nothing' : `the value of #${read.seen}, stamp ${stampText(seenStamp)}`),
     });
   }
   return findings;

@@ -13,10 +13,12 @@ import { judgeOrder } from './order.ts';
 import { judgeOutcomes } from './outcomes.ts';
 import { judgeRestart } from './restart.ts';
 import { judgeSiblings } from './siblings.ts';
+import { judgeSnapshots } from './snapshots.ts';
 import { judgeTopology } from './topology.ts';
 import { judgeUpdatesSee } from './updates.ts';
 
 export const ORACLES: readonly Oracle[] = [
+  judgeSnapshots,
   judgeLinearizable,
   judgeSiblings,
   judgeCollections,

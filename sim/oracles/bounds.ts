@@ -32,7 +32,7 @@ export function judgeBounds(run: RunRecord): Finding[] {
       !wild &&
       op.outcome !== 'ok' &&
       op.outcome !== 'pending' &&
-      op.code !== 'siblings-full'
+      op.code !== 'SIBLINGS'
     ) {
       find('bounds', `after healing ${opText(op)} failed: ${op.code}`);
     }
@@ -41,7 +41,7 @@ export function judgeBounds(run: RunRecord): Finding[] {
       !op.disturbed &&
       op.phase === 'work' &&
       op.outcome !== 'pending' &&
-      tookMs > run.plan.requestTimeoutMs + slack
+      tookMs > (run.plan.requestTimeoutMs + slack) * (op.queuedBehind + 1)
     ) {
       find(
         'bounds',
@@ -53,20 +53,21 @@ export function judgeBounds(run: RunRecord): Finding[] {
   return findings;
 }
 
+/** Returns true if a request failed before its deadline. The reply has no code that tells a missing quorum from a timeout. */
+function isQuorumMissing({ requestTimeoutMs }: Plan, op: OpRecord): boolean {
+  const isInTime = op.returnedAt - op.invokedAt < requestTimeoutMs * 1000;
+  return isInTime && (op.code === 'TRYAGAIN' || op.code === 'UNKNOWN');
+}
+
 /** Where W=N a flush needs a newcomer too, which may not have started yet: docs/design/known-holes.md. */
-function isFlushWaiting({ churn }: Plan, op: OpRecord): boolean {
-  if (op.kind !== 'flush' || op.code !== 'quorum-unreachable') return false;
-  return churn?.changes.some(({ kind }) => kind === 'join') === true;
+function isFlushWaiting(plan: Plan, op: OpRecord): boolean {
+  if (op.kind !== 'flush' || !isQuorumMissing(plan, op)) return false;
+  return plan.churn?.changes.some(({ kind }) => kind === 'join') === true;
 }
 
 /** A strict write that meets both a flush and another epoch may be left in doubt, and so may the flush: docs/design/strict.md. */
 function isInDoubtByFlush({ plan, history }: RunRecord, op: OpRecord): boolean {
-  if (
-    !plan.strict ||
-    plan.churn === undefined ||
-    op.outcome !== 'unknown' ||
-    op.code !== 'quorum-unreachable'
-  )
+  if (!plan.strict || plan.churn === undefined || op.outcome !== 'unknown' || !isQuorumMissing(plan, op))
     return false;
   return history.some(
     ({ kind, invokeOrder, returnOrder }) =>
@@ -79,8 +80,8 @@ function judgeCalm(run: RunRecord): Finding[] {
   const increments = new Map<number, OpRecord[]>();
   for (const op of run.history) {
     // Too many siblings are refused however calm it is, and a node that comes or goes says so.
-    const isPassing = run.plan.churn !== undefined && op.code === 'unavailable' && op.outcome !== 'unknown';
-    const isExcused = op.code === 'siblings-full' || isPassing || isFlushWaiting(run.plan, op);
+    const isPassing = run.plan.churn !== undefined && (op.code === 'LOADING' || op.code === 'MOVED');
+    const isExcused = op.code === 'SIBLINGS' || isPassing || isFlushWaiting(run.plan, op);
     if (op.outcome !== 'ok' && !isExcused && !isInDoubtByFlush(run, op)) {
       findings.push({
         oracle: 'calm',

@@ -17,7 +17,7 @@
 import { compareStamps } from '../../src/rows/row.ts';
 import { EPOCH_MS } from '../clock.ts';
 import { familyOf, TRIMMED_TO } from '../collection-plan.ts';
-import { ABILITIES, hasForgetful, hasWildClocks, isMadeEqual } from '../faults.ts';
+import { hasWildClocks, isMadeEqual } from '../faults.ts';
 import { type Element, elementsText, type OpRecord } from '../history.ts';
 import { isJudgedAsRegisters } from '../plan.ts';
 import { isCalm } from './calm.ts';
@@ -78,7 +78,7 @@ class Judge {
     if (this.#isSerial) this.#judgeTakenOnce();
     if (hasWildClocks(plan)) return this.#findings;
     const isSeenByAll = plan.r + plan.w > plan.n || isMadeEqual(plan);
-    if (isSeenByAll && (ABILITIES.readiness || !hasForgetful(plan))) {
+    if (isSeenByAll) {
       const reads = this.#ops.filter((op) => isAtRest(op) && op.told !== undefined);
       this.#judgeLost(reads);
       this.#judgeGone(reads);

@@ -5,7 +5,7 @@
  */
 
 import { compareRowStamp, compareStamps, isRowLive, rowStamp, type Stamp } from '../../src/rows/row.ts';
-import { ABILITIES, hasForgetful, hasWildClocks, isMadeEqual } from '../faults.ts';
+import { hasWildClocks, isMadeEqual } from '../faults.ts';
 import { type OpRecord, stampText } from '../history.ts';
 import { isGone } from '../inspection.ts';
 import { type Finding, opText, type RunRecord } from './oracle.ts';
@@ -22,9 +22,7 @@ export function judgeDeleted(run: RunRecord): Finding[] {
   const deaths = deathsOf(run);
   const findings: Finding[] = [];
   const converged = isMadeEqual(run.plan);
-  const vouched = ABILITIES.readiness || !hasForgetful(run.plan);
-  if (converged || (vouched && run.plan.r + run.plan.w > run.plan.n))
-    findings.push(...judgeReads(run, deaths));
+  if (converged || run.plan.r + run.plan.w > run.plan.n) findings.push(...judgeReads(run, deaths));
   // A read at R=N has repaired everything, whatever anti-entropy did.
   for (const state of [...(converged ? run.recovered : []), ...run.afterRepair]) {
     const death = state.kind !== 'register' ? undefined : deaths.get(state.key);
@@ -59,14 +57,15 @@ function deathsOf(run: RunRecord): Map<number, Death> {
 function judgeReads(run: RunRecord, deaths: ReadonlyMap<number, Death>): Finding[] {
   const findings: Finding[] = [];
   for (const read of run.history) {
-    if (read.phase === 'work' || read.kind !== 'read' || read.seenStamp === undefined) continue;
+    const seenStamp = run.witness.stamps.get(read.seen);
+    if (read.phase === 'work' || read.kind !== 'read' || seenStamp === undefined) continue;
     const death = deaths.get(read.key);
-    if (death === undefined || compareStamps(read.seenStamp, death.stamp) >= 0) continue;
+    if (death === undefined || compareStamps(seenStamp, death.stamp) >= 0) continue;
     findings.push({
       oracle: 'P4',
       text:
         `${opText(death.op)} was acknowledged with stamp ${stampText(death.stamp)}, and after recovery ` +
-        `${opText(read)} read an older value, that of #${read.seen}, stamp ${stampText(read.seenStamp)}`,
+        `${opText(read)} read an older value, that of #${read.seen}, stamp ${stampText(seenStamp)}`,
     });
   }
   return findings;

@@ -24,12 +24,12 @@
 
 import { familyOf } from '../collection-plan.ts';
 import type { OpRecord } from '../history.ts';
+import { isOnRegister, keyOf } from '../keys.ts';
 import { judgeKey, type KeyVerdict } from '../linearizability/checker.ts';
 import { COLLECTION, type CollectionAction } from '../linearizability/collections.ts';
 import { REGISTER, type RegisterAction, UPDATES, type UpdateAction } from '../linearizability/model.ts';
 import type { Operation } from '../linearizability/search.ts';
 import { isJudgedAsRegisters } from '../plan.ts';
-import { HALF_SEEN, keyOf } from '../workload.ts';
 import { type Finding, opText, type RunRecord } from './oracle.ts';
 
 /** A request on a register. `value` is unique among writes; 0 is what was there at the beginning. */
@@ -146,6 +146,7 @@ export function judgeLinearizable(run: RunRecord): Finding[] {
       if (op.outcome !== 'fail' && op.outcome !== 'none') flushes.push(op);
       continue;
     }
+    if (!isOnRegister(op) && op.kind !== 'incr' && op.kind !== 'collection') continue;
     const name = keyOf(op.kind, op.key);
     const ops = ofKey.get(name);
     if (ops === undefined) ofKey.set(name, [op]);
@@ -155,12 +156,12 @@ export function judgeLinearizable(run: RunRecord): Finding[] {
 }
 
 /** The history as it stood when the first flush was asked for whose outcome is not known. */
-function beforeUnknownFlush(history: readonly OpRecord[]): readonly OpRecord[] {
+export function beforeUnknownFlush(history: readonly OpRecord[]): readonly OpRecord[] {
   const end = history.find(({ kind, outcome }) => kind === 'flush' && isOpen(outcome))?.invokeOrder;
   if (end === undefined) return history;
   return history
     .filter(({ invokeOrder }) => invokeOrder < end)
-    .map((op) => (op.returnOrder < end ? op : { ...op, outcome: 'unknown', told: undefined }));
+    .map((op) => (op.returnOrder < end ? op : { ...op, outcome: 'unknown', told: undefined, isTorn: false }));
 }
 
 const isOpen = (outcome: OpRecord['outcome']): boolean => outcome === 'unknown' || outcome === 'pending';
@@ -171,8 +172,6 @@ function timed<A>({ invokeOrder, returnOrder, outcome }: OpRecord, action: A): O
 
 /** Strings between flushes, where some look before they write: only the search can judge them. */
 function judgeUpdates(name: string, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Finding[] {
-  const half = ops.find(({ outcome, reply }) => outcome === 'ok' && reply === HALF_SEEN);
-  if (half !== undefined) return [{ oracle: 'P6', text: `${opText(half)} found half of a transaction` }];
   if (ops.filter(({ kind, outcome }) => kind !== 'read' && isOpen(outcome)).length > unknownMax) return [];
   // Values that nobody read are all the same to the others: so the search need not try their orders.
   const read = new Set(ops.filter(({ kind }) => kind === 'read').map(({ seen }) => seen));
@@ -203,8 +202,6 @@ function findingsOf(name: string, { verdict, text }: KeyVerdict<string>): Findin
  */
 export function counterFault(ops: readonly OpRecord[]): string | undefined {
   const answered = ops.filter(({ outcome }) => outcome === 'ok').sort((a, b) => a.reply - b.reply);
-  const half = answered.find(({ reply }) => reply === HALF_SEEN);
-  if (half !== undefined) return `${opText(half)} found half of a transaction`;
   const open = ops.filter(({ outcome }) => outcome === 'unknown' || outcome === 'pending');
   const asked = open.map(({ invokeOrder }) => invokeOrder).sort((a, b) => a - b);
   // From the last place to the first: by when an increment of that place must have been asked for.

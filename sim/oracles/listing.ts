@@ -7,7 +7,7 @@ import { rowKeyElement } from '../../src/rows/key.ts';
 import { compareRowStamp, isRowLive, type Row, rowExpireAt } from '../../src/rows/row.ts';
 import { isSiblingsRow, liveVersions } from '../../src/rows/siblings.ts';
 import { hasWildClocks } from '../faults.ts';
-import { hasTwins, twinOf } from '../workload.ts';
+import { hasTwins, twinOf } from '../keys.ts';
 import type { Finding, KeyState, RunRecord } from './oracle.ts';
 
 /** Clocks differ by less than this, milliseconds. */

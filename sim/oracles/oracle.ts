@@ -7,9 +7,9 @@ import type { Stamp } from '../../src/rows/row.ts';
 import type { Topology } from '../../src/topology/topology.ts';
 import type { OpRecord, Witness } from '../history.ts';
 import type { KeyState } from '../inspection.ts';
+import { keyOf } from '../keys.ts';
 import type { Plan } from '../plan.ts';
 import type { Micros } from '../schedule.ts';
-import { keyOf } from '../workload.ts';
 
 /** A contradiction to a promise. */
 export interface Finding {

@@ -5,8 +5,7 @@
 
 import { compareStamps, rowExpireAt, type Stamp } from '../../src/rows/row.ts';
 import { hasWildClocks } from '../faults.ts';
-import { stampText } from '../history.ts';
-import { keyOf } from '../workload.ts';
+import { keyOf } from '../keys.ts';
 import type { Finding, RunRecord } from './oracle.ts';
 
 export function judgeRestart(run: RunRecord): Finding[] {
@@ -14,17 +13,23 @@ export function judgeRestart(run: RunRecord): Finding[] {
   if (run.plan.siblings !== undefined) return [];
   if (hasWildClocks(run.plan)) return [];
   const findings: Finding[] = [];
-  const before = new Map(run.history.filter((op) => op.phase === 'repair').map((op) => [op.key, op]));
-  for (const after of run.history) {
+  const { stamps } = run.witness;
+  const reads = run.history.filter(({ kind }) => kind === 'read');
+  const before = new Map(reads.filter((op) => op.phase === 'repair').map((op) => [op.key, op]));
+  for (const after of reads) {
     const earlier = before.get(after.key);
     if (after.phase !== 'restart' || after.outcome !== 'ok' || earlier?.outcome !== 'ok') continue;
-    if (after.seen === earlier.seen && stampText(after.seenStamp) === stampText(earlier.seenStamp)) continue;
+    if (after.seen === earlier.seen) continue;
     const state = run.afterRepair.find((one) => one.kind === 'register' && one.key === after.key);
     const expires = state?.replicas.some(({ row }) => row !== undefined && rowExpireAt(row) !== 0);
     if (after.seen === 0 && expires) continue;
     // A write of unknown outcome may arrive, very late, between the two.
     const late = run.history[after.seen - 1];
-    if (late !== undefined && late.outcome === 'unknown' && isNewer(after.seenStamp, earlier.seenStamp))
+    if (
+      late !== undefined &&
+      late.outcome === 'unknown' &&
+      isNewer(stamps.get(after.seen), stamps.get(earlier.seen))
+    )
       continue;
     const seen = (id: number) => (id === 0 ? 'nothing' : `the value of #${id}`);
     findings.push({

@@ -18,9 +18,9 @@ import { versionsOf } from '../../src/causality/version-set.ts';
 import type { Row } from '../../src/rows/row.ts';
 import { compareStamps, type Stamp } from '../../src/rows/row.ts';
 import { liveVersions, versionsOfRow } from '../../src/rows/siblings.ts';
-import { ABILITIES, hasForgetful, hasWildClocks, isMadeEqual } from '../faults.ts';
+import { hasWildClocks, isMadeEqual } from '../faults.ts';
 import { idOf, type OpRecord } from '../history.ts';
-import { keyOf } from '../workload.ts';
+import { keyOf } from '../keys.ts';
 import { type Finding, opText, type RunRecord } from './oracle.ts';
 
 /** Clocks differ by less than this, milliseconds. */
@@ -199,7 +199,6 @@ function judgeDisks(run: RunRecord, family: Family): Finding[] {
 
 function judgeReads(run: RunRecord, family: Family): Finding[] {
   const { plan } = run;
-  if (hasForgetful(plan) && !ABILITIES.readiness) return [];
   if (plan.r + plan.w <= plan.n && !isMadeEqual(plan)) return [];
   return run.history.flatMap((read) => {
     if (read.kind !== 'versions' || read.outcome !== 'ok') return [];
@@ -249,8 +248,9 @@ function judgeStrictReads(run: RunRecord, family: Family): Finding[] {
 /** After every process was killed once more the same is read. */
 function judgeStays(run: RunRecord, family: Family): Finding[] {
   const findings: Finding[] = [];
-  const before = new Map(run.history.filter((op) => op.phase === 'repair').map((op) => [op.key, op]));
-  for (const after of run.history) {
+  const reads = run.history.filter(({ kind }) => kind === 'versions');
+  const before = new Map(reads.filter((op) => op.phase === 'repair').map((op) => [op.key, op]));
+  for (const after of reads) {
     const earlier = before.get(after.key);
     if (after.phase !== 'restart' || after.outcome !== 'ok' || earlier?.outcome !== 'ok') continue;
     // A write of unknown outcome may arrive, very late, between the two.

@@ -10,7 +10,7 @@ import type { OpRecord } from '../history.ts';
 import { type Finding, opText, type RunRecord } from './oracle.ts';
 
 /** Kinds that take values away. */
-const takers: ReadonlySet<string> = new Set(['delete', 'expire', 'flush']);
+const takers: ReadonlySet<string> = new Set(['delete', 'del', 'expire', 'flush']);
 
 export function judgeUpdatesSee({ plan, history }: RunRecord): Finding[] {
   const isSure = plan.r + plan.w > plan.n && plan.nodes === plan.n && plan.churn === undefined;

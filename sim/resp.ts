@@ -1,0 +1,131 @@
+/**
+ * The RESP side of a simulated node: the product's dispatcher, sessions and update functions, without sockets.
+ *
+ * Only the parser and the reply encoder are left out. Commands enter as argument lists, and replies leave as values.
+ */
+
+import { unreachable } from '../src/base/assert.ts';
+import { byteString, bytesOf } from '../src/base/bytes.ts';
+import { Dispatcher } from '../src/commands/dispatch.ts';
+import type { ServerFacts } from '../src/commands/facts.ts';
+import { operationsOf } from '../src/commands/operations.ts';
+import type { ScriptsContext } from '../src/commands/scripts-context.ts';
+import { Session } from '../src/commands/session.ts';
+import type { NodeApi } from '../src/node/api/api.ts';
+import {
+  DoubleReply,
+  ErrorReply,
+  MapReply,
+  PackedMapReply,
+  type RespValue,
+  SetReply,
+  SimpleString,
+} from '../src/resp/value.ts';
+
+/** A command: its name and arguments. */
+export type Words = readonly string[];
+
+/** A reply as a RESP2 client library returns it: maps are flat lists, and doubles are text. */
+export type Reply = null | number | string | ErrorReply | readonly Reply[];
+
+const notSimulated =
+  'simulated clients run no scripts, never block, and do not ask about the process' as never;
+
+/** The seed is fixed, so that SPOP draws the same member in every replay. */
+const scripts: ScriptsContext = {
+  get engine() {
+    return unreachable(notSimulated);
+  },
+  get libraries() {
+    return unreachable(notSimulated);
+  },
+  get denials() {
+    return unreachable(notSimulated);
+  },
+  seed: () => 1,
+  run: () => unreachable(notSimulated),
+};
+
+const facts: ServerFacts = {
+  version: 'simulated',
+  runId: '0'.repeat(40),
+  random: { u32: () => 1 },
+  passwordDigest: undefined,
+  isDraining: false,
+  settings: [],
+  sessions: () => [],
+  sha256: () => unreachable(notSimulated),
+  figures: () => unreachable(notSimulated),
+  resetFigures: () => unreachable(notSimulated),
+  poll: () => unreachable(notSimulated),
+};
+
+/** `NodeOptions.updates` of simulated nodes: the update functions and programs of the product. */
+export const OPERATIONS: ReturnType<typeof operationsOf> = operationsOf(scripts);
+
+/** One dispatcher for each process, created for its first client. */
+const dispatchers: WeakMap<NodeApi, Dispatcher> = new WeakMap();
+
+export interface ConnectionOptions {
+  /** The deadline of its requests, milliseconds; the node's `requestTimeoutMs` if left out. No command can set it. */
+  readonly timeoutMs?: number | undefined;
+  /** Receives published messages, encoded. */
+  readonly push?: (message: Uint8Array) => void;
+}
+
+/** Commands that belong together, such as MULTI … EXEC. */
+export interface Exchange {
+  readonly commands: readonly Words[];
+  /** Called with one reply for each command when all have replied, and again if one replies twice. */
+  done(replies: readonly Reply[]): void;
+}
+
+/** Opens a connection and sends all commands as one pipeline. Must run as an input of the node (`Cluster.input`). */
+export function sendPipeline(
+  node: NodeApi,
+  exchanges: readonly Exchange[],
+  options: ConnectionOptions = {},
+): void {
+  const dispatcher = dispatchers.get(node) ?? new Dispatcher(node, facts, scripts);
+  dispatchers.set(node, dispatcher);
+  const session = openSession(options);
+  let unsent = exchanges.reduce((sum, { commands }) => sum + commands.length, 0);
+  for (const exchange of exchanges) {
+    const replies: Reply[] = [];
+    let waiting = exchange.commands.length;
+    for (const [at, words] of exchange.commands.entries()) {
+      session.hasMoreInput = --unsent > 0;
+      dispatcher.execute(session, words.map(bytesOf), (value) => {
+        replies[at] = replyOf(value ?? null);
+        if (--waiting <= 0) exchange.done(replies);
+      });
+    }
+  }
+  session.inputEnded();
+}
+
+function openSession({ timeoutMs, push = () => {} }: ConnectionOptions): Session {
+  const session = new Session(
+    { id: 1, address: '', localAddress: '', createdAt: 0, authenticated: true },
+    {
+      ...{ push, close: () => {}, afterReplies: (act) => act(), noteRefused: () => {}, overfull: false },
+      ...{ inputBytesQueued: 0, outputBytesQueued: 0, inputBytes: 0, outputBytes: 0 },
+    },
+  );
+  if (timeoutMs !== undefined) session.requestOptions = { timeoutMs };
+  return session;
+}
+
+/** Copies a reply: its bytes are valid only until the next command. */
+function replyOf(value: RespValue): Reply {
+  if (value === null || typeof value === 'number' || typeof value === 'string') return value;
+  if (typeof value !== 'object') return Number(value);
+  if (value instanceof ErrorReply) return value;
+  if (value instanceof Uint8Array) return byteString(value);
+  if (value instanceof SimpleString) return value.text;
+  if (value instanceof DoubleReply) return String(value.value);
+  if (value instanceof SetReply) return value.items.map(replyOf);
+  if (value instanceof PackedMapReply) return replyOf(value.unpacked());
+  if (value instanceof MapReply) return value.pairs.flatMap((pair) => pair.map(replyOf));
+  return Array.isArray(value) ? value.map(replyOf) : null;
+}
