@@ -2,8 +2,8 @@
  * What a node has to fetch while owners change: which partitions, and from whom.
  *
  * A new owner asks every old owner for what the other did not have, since a write may lie on any W of them. Where
- * owners go and none come, the first of those who stay asks those who go, so that what lies with them alone is not
- * lost. Pure: a function of the topology and the node.
+ * the list gets shorter, every owner that stays does the same: a write may be left on one node, which a quorum of the
+ * shorter list need not include. Pure: a function of the topology and the node.
  */
 
 import type { NodeId } from '../../ports/transport.ts';
@@ -34,10 +34,8 @@ function peersOf(self: NodeId, topology: Topology, partition: number): NodeId[] 
   const before = topology.read.preferenceListOfPartition(partition);
   const after = topology.next.preferenceListOfPartition(partition);
   const present = before.filter((id) => id !== self && topology.has(id));
-  if (!before.includes(self)) return after.includes(self) ? present : [];
-  const isFirst = after.find((id) => topology.has(id)) === self;
-  if (!isFirst || after.some((id) => !before.includes(id))) return [];
-  return present.filter((id) => !after.includes(id));
+  if (!after.includes(self)) return [];
+  return !before.includes(self) || after.length < before.length ? present : [];
 }
 
 /** The own zone first; within a zone another one first for each partition, so that all give their share. */

@@ -195,13 +195,15 @@ describe('the plan of what moves', () => {
     }
   });
 
-  it('of a partition that only loses owners, the first that stays asks those who go', () => {
-    const moves = [...movesTo('a', leaving, zoneless), ...movesTo('b', leaving, zoneless)];
-    assert.deepEqual(
-      moves.map(({ partition }) => partition).toSorted((x, y) => x - y),
-      Array.from({ length: partitionCount }, (_, partition) => partition),
-    );
-    for (const { peers } of moves) assert.deepEqual(peers, ['c']);
+  it('of a partition that only loses owners, each that stays asks all other old owners', () => {
+    for (const [self, others] of [
+      ['a', ['b', 'c']],
+      ['b', ['a', 'c']],
+    ] as const) {
+      const moves = movesTo(self, leaving, zoneless);
+      assert.equal(moves.length, partitionCount);
+      for (const { peers } of moves) assert.deepEqual(peers.toSorted(), others);
+    }
     assert.deepEqual(movesTo('c', leaving, zoneless), []);
   });
 

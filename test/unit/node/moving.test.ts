@@ -326,3 +326,43 @@ function countKept(before: Topology, now: Topology): number {
   }
   return kept;
 }
+
+describe('an owner list that gets shorter', () => {
+  for (const [nodes, quorum] of [
+    [5, 3],
+    [7, 4],
+  ] as const) {
+    it(`leaves a write of ${quorum} of ${nodes} replicas on all that stay, when only one of its holders does`, () => {
+      const policy = { r: quorum, w: quorum, strict: true };
+      const cluster = new PumpedCluster({
+        nodes,
+        replicas: nodes,
+        partitionCount: 8,
+        policy,
+        limits: { repairShareMax: 0 },
+      });
+      const key = cluster.keyOf('n2');
+      const removed = cluster.ids.slice(1, quorum);
+      const unaware = ['n1', ...cluster.ids.slice(quorum + 1)];
+      cluster.advance(1000, 20);
+      for (const one of removed) {
+        for (const other of unaware) {
+          cluster.cut(one, other);
+          cluster.cut(other, one);
+        }
+      }
+      cluster.mustWrite('n2', key, 'acknowledged');
+      cluster.advance(1000, 20);
+      for (const id of removed) cluster.remove(id);
+      cluster.advance(500, 20);
+      for (const id of unaware) assert.equal(cluster.stored(id, key), undefined);
+      change(cluster, { kind: 'remove', ids: removed });
+      for (let i = 0; cluster.node('n1').topology.phase !== 'steady'; i++) {
+        assert.ok(i < 1000, 'the change comes to an end');
+        cluster.advance(20, 20);
+      }
+      for (const id of cluster.ids) assert.equal(textOf(cluster.stored(id, key)), 'acknowledged', id);
+      cluster.finish();
+    });
+  }
+});
