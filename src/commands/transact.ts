@@ -37,7 +37,7 @@ import { UpdateError } from '../node/api/api.ts';
 import { ErrorReply, type RespValue } from '../resp/value.ts';
 import { slotOf } from '../ring/slots.ts';
 import type { Collection } from '../rows/collection.ts';
-import { BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../rows/row.ts';
+import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../rows/row.ts';
 import { EXPIRE_AT_MAX } from './arguments.ts';
 import { TRANSACTION_BYTES_MAX } from './queued-commands.ts';
 import { UPDATES } from './updates.ts';
@@ -238,7 +238,7 @@ class Draft {
   write(): void {
     for (const [key, { body, isNew }] of this.#drafted) {
       if (body !== undefined) this.#view.put(key, body, isNew);
-      else if (isThere(this.#view, key)) this.#view.put(key, BODY_TOMBSTONE, true);
+      else this.#view.put(key, isThere(this.#view, key) ? BODY_TOMBSTONE : BODY_DELETE_UNSEEN, true);
     }
   }
 }

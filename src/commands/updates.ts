@@ -11,7 +11,7 @@ import { byteString, bytesOf, equalBytes } from '../base/bytes.ts';
 import type { UpdateContext, UpdateFunction, UpdateReply, UpdateResult } from '../node/api/api.ts';
 import { UpdateError } from '../node/api/api.ts';
 import { fitsInteger64, parseInteger64 } from '../resp/number.ts';
-import { BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../rows/row.ts';
+import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../rows/row.ts';
 import { bits } from './bit-updates.ts';
 import { addLongDoubles, formatLongDouble, LONG_DOUBLE_ZERO, parseLongDouble } from './long-double.ts';
 
@@ -38,9 +38,18 @@ function remove(reply: UpdateReply): UpdateResult {
   return { reply, body: BODY_TOMBSTONE };
 }
 
+/** Deletes a key that is absent here: another replica may hold it. */
+function removeUnseen(reply: UpdateReply): UpdateResult {
+  return { reply, body: BODY_DELETE_UNSEEN };
+}
+
+function isPast(expireAt: number, context: UpdateContext): boolean {
+  return expireAt !== 0 && expireAt <= context.wall;
+}
+
 /** A string, or its delete where its time is already past. */
 function put(reply: UpdateReply, value: Uint8Array, expireAt: number, context: UpdateContext): UpdateResult {
-  if (expireAt !== 0 && expireAt <= context.wall) return remove(reply);
+  if (isPast(expireAt, context)) return remove(reply);
   return { reply, body: { kind: KIND_STRING, value, expireAt } };
 }
 
@@ -72,7 +81,8 @@ function set(current: RowBody | undefined, args: Args, context: UpdateContext): 
  * only said if the key is there.
  */
 function getex(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
-  if (current === undefined) return keep(null);
+  if (current === undefined)
+    return args[1] === undefined && isPast(numberOf(args[0]), context) ? removeUnseen(null) : keep(null);
   if (isOther(current)) return fail(WRONG_TYPE);
   if (args[1] !== undefined) return fail(byteString(args[1]));
   const expireAt = numberOf(args[0]);
@@ -82,7 +92,7 @@ function getex(current: RowBody | undefined, args: Args, context: UpdateContext)
 
 /** `getdel`. */
 function getdel(current: RowBody | undefined): UpdateResult {
-  if (current === undefined) return keep(null);
+  if (current === undefined) return removeUnseen(null);
   return isOther(current) ? fail(WRONG_TYPE) : remove(current.value);
 }
 
@@ -138,12 +148,13 @@ function incrbyfloat(current: RowBody | undefined, args: Args, context: UpdateCo
 
 /** `del`. Replies 1 if it was there. */
 function del(current: RowBody | undefined): UpdateResult {
-  return current === undefined ? keep(0) : remove(1);
+  return current === undefined ? removeUnseen(0) : remove(1);
 }
 
 /** `delsame value expireAt`: deletes only what equals a copy taken before. Replies 1 if it did. */
 function delsame(current: RowBody | undefined, args: Args): UpdateResult {
-  if (current === undefined || current.expireAt !== numberOf(args[1])) return keep(0);
+  if (current === undefined) return removeUnseen(0);
+  if (current.expireAt !== numberOf(args[1])) return keep(0);
   return equalBytes(current.value, args[0]!) ? remove(1) : keep(0);
 }
 
@@ -178,8 +189,8 @@ function delmatch(current: RowBody | undefined, args: Args, context: UpdateConte
 
 /** `expire expireAt conditions`: any of `NX XX GT LT`. Replies 1 if it was set. */
 function expire(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
-  if (current === undefined) return keep(0);
   const at = numberOf(args[0]);
+  if (current === undefined) return at <= context.wall && args[1]!.length === 0 ? removeUnseen(0) : keep(0);
   const conditions = byteString(args[1]!).split(' ');
   const old = current.expireAt;
   if (conditions.includes('NX') && old !== 0) return keep(0);

@@ -18,7 +18,7 @@ import type {
   WriteDone,
 } from '../node/api/api.ts';
 import { EVENTS_MISS, EVENTS_NEW } from '../node/api/events.ts';
-import { KIND_TOMBSTONE, type RowBody, rowOfBody } from '../rows/row.ts';
+import { BODY_DELETE_UNSEEN, KIND_TOMBSTONE, type RowBody, rowOfBody } from '../rows/row.ts';
 import { eventsOf } from './key-events.ts';
 import { KEY_EVENT, type Published } from './outbox.ts';
 
@@ -147,8 +147,8 @@ export class ViewData implements KeysApi {
     const error = body === undefined ? undefined : this.#put(key, body, isNew === true);
     if (this.eventClasses !== 0 && error === undefined && options.isSilent !== true) {
       if (isMade) this.tell(key, 'new');
-      for (const event of eventsOf(operation, args, reply, body !== undefined, view.wall))
-        this.tell(key, event);
+      const hasWritten = body !== undefined && body !== BODY_DELETE_UNSEEN;
+      for (const event of eventsOf(operation, args, reply, hasWritten, view.wall)) this.tell(key, event);
     }
     done(error, error === undefined ? reply : null, undefined);
   }

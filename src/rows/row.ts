@@ -55,6 +55,12 @@ export interface RowBody {
 /** The body of a delete. */
 export const BODY_TOMBSTONE: RowBody = { kind: KIND_TOMBSTONE, value: new Uint8Array(0), expireAt: 0 };
 
+/**
+ * What a command puts to delete a key that it found absent; recognised by identity. It is no change for WATCH or for events. The round
+ * makes sure that no other replica holds the key (`src/node/requests/unseen-rows.ts`).
+ */
+export const BODY_DELETE_UNSEEN: RowBody = { ...BODY_TOMBSTONE };
+
 /** Who wrote when: the parts of a stamp. */
 export interface StampParts {
   readonly time: number;

@@ -26,6 +26,7 @@ import type { StrictSlots } from '../strict/strict-slots.ts';
 import { LedPath } from './led-path.ts';
 import { QuorumPath } from './quorum-path.ts';
 import { openParts, outcomeOfAll, type RoundPath } from './round-path.ts';
+import { needsAllOwners, needsTombstone, OwnersFlight } from './unseen-rows.ts';
 import { KeyState, type Outcome, ProgramView } from './view.ts';
 
 /** A program that waits for its round. */
@@ -404,13 +405,50 @@ class Round {
       return;
     }
     this.#unserved = this.#programs.slice(at);
-    this.#write(ran, failed);
+    this.#askOwners(ran, failed);
+  }
+
+  /** Asks all owners for absent keys that a quorum may have missed. The programs run again if one is found. */
+  #askOwners(ran: readonly Ran[], failed: readonly Failed[]): void {
+    const context = this.#context;
+    let states: KeyState[] | undefined;
+    for (const state of this.#states.values()) {
+      if (!needsAllOwners(context, state)) continue;
+      states ??= [];
+      states.push(state);
+    }
+    if (states === undefined) {
+      this.#write(ran, failed);
+      return;
+    }
+    let left = states.length;
+    let isFound = false;
+    for (const state of states) {
+      new OwnersFlight(context, state, this.#path.deadline, (row, unheard) => {
+        if (state.heardFromOwners(row, unheard)) isFound = true;
+        if (--left > 0) return;
+        if (context.flights.closed) {
+          const error = deadlineError(context, 'update', 'fail');
+          for (const program of this.#programs) this.#answerOne(program, error, null);
+          this.#ended([]);
+          return;
+        }
+        // A program whose time ran out meanwhile was told that nothing was written.
+        const isStale =
+          this.#expired !== undefined || context.replica.flushes.isAbove(this.#slot, this.#flushes);
+        if (isFound || isStale) this.#goOn();
+        else this.#write(ran, failed);
+      }).start();
+    }
   }
 
   /** Writes what the programs made of the keys, if anything, and answers them. */
   #write(ran: readonly Ran[], failed: readonly Failed[]): void {
     const written: KeyState[] = [];
-    for (const state of this.#states.values()) if (state.written !== undefined) written.push(state);
+    for (const state of this.#states.values()) {
+      if (needsTombstone(this.#context, state)) state.writeTombstone();
+      if (state.written !== undefined) written.push(state);
+    }
     if (written.length === 0) {
       const finishes = this.#programs.some(({ keys }) => keys.length === 0);
       this.#path.confirm(finishes, (failure) => {

@@ -17,6 +17,8 @@ import { type RowKey, rowKeyOf, rowKeySlot } from '../../rows/key.ts';
 import { mergeRows } from '../../rows/merge.ts';
 import { isCollectionKind } from '../../rows/names.ts';
 import {
+  BODY_DELETE_UNSEEN,
+  BODY_TOMBSTONE,
   compareRowStamps,
   KIND_TOMBSTONE,
   liveBody,
@@ -93,6 +95,10 @@ export class KeyState {
   isPending = false;
   /** What the programs so far made of it. */
   written: Written | undefined = undefined;
+  /** A program deleted it and had found it absent. */
+  isDeletedUnseen = false;
+  /** How many owners did not answer when all were asked; undefined if only a quorum was. */
+  ownersUnheard: number | undefined = undefined;
   /** Set when that was written, or could not be. */
   outcome: Outcome | undefined = undefined;
   /** Rows of its slot that are written and not among those of this replica yet. */
@@ -145,8 +151,24 @@ export class KeyState {
   /** Forgets what programs made of it: they run again. */
   reset(): void {
     this.written = undefined;
+    this.isDeletedUnseen = false;
     this.#collection?.rollBack(0);
     if (this.#collection?.isLost) this.#collection = undefined;
+  }
+
+  /** Takes the answer of all owners. @returns whether the row differs from the one that the programs ran on */
+  heardFromOwners(row: Row | undefined, unheard: number): boolean {
+    this.ownersUnheard = unheard;
+    if (row === undefined || row === this.row) return false;
+    this.reset();
+    this.row = row;
+    this.stamp = rowStamp(row);
+    this.#versions = this.#collection = undefined;
+    return true;
+  }
+
+  writeTombstone(): void {
+    this.written = { body: BODY_TOMBSTONE, context: noBytes };
   }
 
   /** What a write of it has seen; undefined under `last-write-wins`. */
@@ -174,6 +196,8 @@ export class ProgramView implements KeysView {
   /** Each made when it is needed: most programs need one of the two. */
   #written: Map<KeyState, Written> | undefined = undefined;
   #opened: Map<KeyState, Opened> | undefined = undefined;
+  /** Keys that it deleted and had found absent. */
+  #deletedUnseen: KeyState[] | undefined = undefined;
   /** Keys it looked at or wrote. */
   readonly touched: Set<KeyState> = new Set();
   /** Bytes of the keys and values it wrote, those it wrote over included. */
@@ -293,6 +317,11 @@ export class ProgramView implements KeysView {
   put(key: ByteString, given: RowBody, isNew: boolean): void {
     const context = this.#context;
     const state = this.#state(key, true);
+    if (given === BODY_DELETE_UNSEEN) {
+      this.#deletedUnseen ??= [];
+      this.#deletedUnseen.push(state);
+      return;
+    }
     const tooLarge = pairError(key, given, context.limits.pairBytesMax);
     if (tooLarge !== undefined) throw tooLarge;
     if (state.stamp !== undefined && isTooFarAhead(context, state.stamp)) {
@@ -342,6 +371,8 @@ export class ProgramView implements KeysView {
       if (isChanged(opened) && opened.collection.isCollection && !areUpgraded(this.#context))
         throw collectionsUnknown();
     }
+    if (this.#deletedUnseen !== undefined)
+      for (const state of this.#deletedUnseen) state.isDeletedUnseen = true;
     this.hasWritten = this.#written !== undefined;
     if (this.#written !== undefined) for (const [state, written] of this.#written) state.written = written;
     if (this.#opened === undefined) return;

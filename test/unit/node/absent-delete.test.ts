@@ -1,0 +1,175 @@
+/** A delete must take effect on every replica, also when the replicas of its read quorum hold nothing. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { byteString } from '../../../src/base/bytes.ts';
+import { UPDATES } from '../../../src/commands/updates.ts';
+import { ViewData } from '../../../src/commands/view-data.ts';
+import type { Policy } from '../../../src/coordinator/policy.ts';
+import type { Program, UpdateReply } from '../../../src/node/api/api.ts';
+import { slotOf } from '../../../src/ring/slots.ts';
+import { rowKeyOf } from '../../../src/rows/key.ts';
+import { isRowLive } from '../../../src/rows/row.ts';
+import { updatesWithEdit } from '../../support/edit-hash.ts';
+import { PumpedCluster } from '../../support/pumped-cluster.ts';
+
+/** DEL as a transaction or a script runs it. */
+const delInTransaction: Program = {
+  keysOf: ([key]) => [byteString(key!)],
+  run(view, [key]) {
+    let answer: UpdateReply = null;
+    new ViewData(view, UPDATES, new Map(), 0, []).update(byteString(key!), 'del', [], {}, (_, reply) => {
+      answer = reply;
+    });
+    return answer;
+  },
+};
+
+const updates = new Map([...updatesWithEdit, ...UPDATES, ['transaction', delInTransaction]]);
+const quorum: Policy = { r: 2, w: 2, strict: false };
+const single: Policy = { r: 1, w: 1, strict: false };
+const linearizable: Policy = { r: 2, w: 2, strict: true };
+const key = 'page';
+
+const deletes: Readonly<Record<string, readonly [string, ...string[]]>> = {
+  'DEL and UNLINK': ['del'],
+  GETDEL: ['getdel'],
+  'EXPIRE in the past': ['expire', '1', ''],
+  'GETEX in the past': ['getex', '1'],
+  'the source of RENAME': ['delsame', 'old', '0'],
+  'DEL in a transaction': ['transaction', key],
+};
+
+class Replicas {
+  readonly cluster: PumpedCluster;
+  readonly owners: readonly string[];
+
+  constructor(policy: Policy, evicts: boolean, nodes = 3) {
+    this.cluster = new PumpedCluster({ nodes, policy, updates, limits: { repairShareMax: 0 } });
+    this.owners = this.cluster.table.preferenceList(slotOf(key));
+    for (const { storage } of this.cluster.seats.values()) storage.evicts = evicts;
+  }
+
+  get last(): string {
+    return this.owners[2]!;
+  }
+
+  /** Takes the key from the two replicas that a quorum asks. */
+  leaveOnLast(): void {
+    this.cluster.advance(200, 20);
+    for (const id of this.owners.slice(0, 2)) this.cluster.seat(id).storage.entries.delete(rowKeyOf(key));
+  }
+
+  run(operation: string, ...args: string[]): unknown {
+    const call = this.cluster.update(this.owners[0]!, key, operation, args);
+    for (let i = 0; i < 100 && !call.isDone; i++) this.cluster.advance(10, 10);
+    assert.deepEqual([call.isDone, call.error], [true, undefined]);
+    return call.reply;
+  }
+
+  assertGone(): void {
+    const { cluster } = this;
+    cluster.healAll();
+    cluster.release(this.owners[0]!, this.last);
+    cluster.advance(3000, 50);
+    const holders = cluster.ids.filter((id) =>
+      isRowLive(cluster.stored(id, key), cluster.seat(id).clock.wallMs),
+    );
+    assert.deepEqual(holders, []);
+    cluster.finish();
+  }
+}
+
+for (const [setting, policy, evicts, nodes] of [
+  ['an evicting cache', quorum, true, 3],
+  ['a linearizable evicting cache', linearizable, true, 3],
+  ['R=1 W=1', single, false, 3],
+  ['a sloppy quorum with fallback nodes', quorum, false, 5],
+] as const) {
+  describe(`a key that only the last replica holds, in ${setting}`, () => {
+    for (const [command, [operation, ...args]] of Object.entries(deletes)) {
+      it(`is deleted by ${command}`, () => {
+        const replicas = new Replicas(policy, evicts, nodes);
+        replicas.cluster.mustWrite(replicas.last, key, 'old');
+        replicas.leaveOnLast();
+        replicas.run(operation, ...args);
+        replicas.assertGone();
+      });
+    }
+
+    it('is deleted if it is a collection', () => {
+      const replicas = new Replicas(policy, evicts, nodes);
+      replicas.run('edit', key, '+a', '+b');
+      replicas.leaveOnLast();
+      replicas.run('del');
+      replicas.assertGone();
+    });
+  });
+}
+
+for (const [setting, policy, evicts] of [
+  ['an evicting cache', quorum, true],
+  ['R=1 W=1', single, false],
+] as const) {
+  describe(`in ${setting}`, () => {
+    it('a delete reaches the only holder after a network partition', () => {
+      const replicas = new Replicas(policy, evicts);
+      replicas.cluster.mustWrite(replicas.last, key, 'old');
+      replicas.leaveOnLast();
+      replicas.cluster.isolate(replicas.last);
+      assert.equal(replicas.run('del'), 0);
+      replicas.assertGone();
+    });
+
+    it('a delete reaches the only holder without waiting for it, if it is slow', () => {
+      const replicas = new Replicas(policy, evicts);
+      replicas.cluster.mustWrite(replicas.last, key, 'old');
+      replicas.leaveOnLast();
+      replicas.cluster.hold(replicas.owners[0]!, replicas.last);
+      assert.equal(replicas.run('del'), 0);
+      replicas.assertGone();
+    });
+
+    it('a delete of a key that no replica holds stores nothing', () => {
+      const replicas = new Replicas(policy, evicts);
+      for (const [operation, ...args] of Object.values(deletes)) replicas.run(operation, ...args);
+      for (const id of replicas.owners) assert.equal(replicas.cluster.stored(id, key), undefined);
+      replicas.cluster.finish();
+    });
+  });
+}
+
+it('a field is deleted from a hash that only the last replica of a cache holds', () => {
+  const replicas = new Replicas(quorum, true);
+  replicas.run('edit', key, '+a', '+b');
+  replicas.leaveOnLast();
+  assert.equal(replicas.run('edit', key, '-a'), '1 b');
+  replicas.cluster.finish();
+});
+
+it('a delete of an absent key stores nothing while too few nodes are down to hide a write', () => {
+  for (const nodes of [3, 5]) {
+    const replicas = new Replicas(quorum, false, nodes);
+    replicas.cluster.kill(replicas.last);
+    replicas.cluster.advance(2000, 50);
+    assert.equal(replicas.run('del'), 0);
+    for (const id of replicas.owners) assert.equal(replicas.cluster.stored(id, key), undefined);
+  }
+});
+
+it('a delete reaches a write that only fallback nodes acknowledged', () => {
+  const replicas = new Replicas(quorum, false, 5);
+  const { cluster, owners } = replicas;
+  const fallbacks = cluster.ids.filter((id) => !owners.includes(id));
+  for (const one of fallbacks) {
+    for (const other of owners) {
+      cluster.cut(one, other);
+      cluster.cut(other, one);
+    }
+  }
+  cluster.advance(3000, 50);
+  cluster.mustWrite(fallbacks[0]!, key, 'old');
+  cluster.advance(100, 50);
+  assert.equal(replicas.run('del'), 0);
+  replicas.assertGone();
+});
