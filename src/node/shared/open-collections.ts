@@ -39,6 +39,8 @@ export class OpenCollections implements Collections {
   readonly #walker: PartWalk;
   readonly #kept: KeptTable;
   readonly #standbys: StandbyCollections;
+  /** The latest wall time by which kept values may have expired, milliseconds. */
+  #wallMax = 0;
   onLeft: Collections['onLeft'] = undefined;
 
   /** @param wake asks for the end of the turn */
@@ -67,7 +69,20 @@ export class OpenCollections implements Collections {
     else this.#kept.get(head)?.changed.add(element);
   }
 
+  /**
+   * Drops all kept collections if the clock was set back. They lack the values that had expired by the wrong time, and the next write of
+   * a part would remove those on all replicas.
+   */
+  #checkClock(): void {
+    const { wall, limits } = this.#context();
+    const now = wall();
+    const isSetBack = now < this.#wallMax - limits.clockOffsetMaxMs;
+    if (isSetBack) this.#kept.clear();
+    if (isSetBack || now > this.#wallMax) this.#wallMax = now;
+  }
+
   take(head: Head, pending?: Pending): Collection | undefined {
+    this.#checkClock();
     const kept = this.#kept.get(head.rowKey);
     if (kept === undefined || kept.waiting !== undefined || isFarBehind(kept)) return undefined;
     if (!this.#isOf(kept, head, pending)) return undefined;
@@ -90,6 +105,7 @@ export class OpenCollections implements Collections {
     reader: PartReader,
     done: (error: CodedError | undefined) => void,
   ): void {
+    this.#checkClock();
     let kept = this.#kept.get(head.rowKey);
     if (kept !== undefined && kept.waiting === undefined && isFarBehind(kept))
       this.#followChanged(kept, head, pending);
@@ -276,6 +292,7 @@ export class OpenCollections implements Collections {
   }
 
   tick(now: number): void {
+    this.#checkClock();
     this.#standbys.tick(now);
   }
 

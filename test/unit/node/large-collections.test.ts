@@ -124,6 +124,19 @@ for (const [name, policy] of Object.entries(policies)) {
         assert.equal(change('n1', '+y'), '1 y');
       }));
 
+    it('keeps a field that had expired only by a clock that was ahead for a moment', () =>
+      withKey((cluster, key, change) => {
+        const all = names(20);
+        change('n1', ...all.map((one) => `+${one}`));
+        change('n1', '~brief');
+        const { clock } = cluster.seat('n1');
+        clock.wallMs += 86_400_000;
+        cluster.update('n1', key, 'edit', [key]);
+        cluster.pump();
+        clock.wallMs -= 86_400_000;
+        assert.match(change('n1', '+x'), /^22 brief /);
+      }));
+
     it('is refused while storage cannot list its parts, and is whole afterwards', (t) =>
       withKey((cluster, key, change) => {
         const all = names(20);
