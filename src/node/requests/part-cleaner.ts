@@ -124,6 +124,11 @@ export class PartCleaner {
       return;
     }
     const plan = context.plans.of(rowKeySlot(job.head));
+    if (plan.remotesDead.length > 0) {
+      // Not left to the read, which would count as a failed request.
+      done(new CodedError('unavailable', 'none', 'a replica of the head is away'), undefined);
+      return;
+    }
     const ofAll: Policy = { r: plan.replicas.length, w: 1, strict: true };
     const deadline = context.now() + timeoutMs;
     new ReadFlight(context, { rowKey: job.head, plan, policy: ofAll, deadline }, done).start();
