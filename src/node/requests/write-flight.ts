@@ -43,6 +43,7 @@ import { knowsPrograms } from '../peers/protocol-5.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { deadlineError, isTooFarAhead, quorumError } from '../shared/context.ts';
 import { Flight } from '../shared/flights.ts';
+import { hintMissedRow } from '../shared/missed-rows.ts';
 import type { ReadFlightDone } from './read-flight.ts';
 import { ReadFlight } from './read-flight.ts';
 import { vectorPruner } from './vector-pruning.ts';
@@ -319,9 +320,9 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     const { lacking, plan } = this.#tracker;
     if (lacking === undefined || !this.#localHolds || !plan.selfIsReplica) return;
     this.#tracker.lacking = undefined;
-    const { hints, topology } = this.#context;
+    const { topology } = this.#context;
     for (const target of lacking) {
-      if (topology.has(target)) hints.refer(target, this.#rowKey, rowTime(this.#row!));
+      if (topology.has(target)) hintMissedRow(this.#context, target, this.#rowKey, this.#row!);
     }
   }
 

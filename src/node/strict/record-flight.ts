@@ -20,6 +20,7 @@ import type { WriteProgress } from '../api/api.ts';
 import type { Link } from '../peers/links.ts';
 import { type NodeContext, refusalCode } from '../shared/context.ts';
 import { Flight } from '../shared/flights.ts';
+import { hintMissedRow } from '../shared/missed-rows.ts';
 import { isBusy } from './busy.ts';
 import { voteAfterFlushes } from './flushes.ts';
 import { type Guard, NO_GUARDS, writeGuards } from './guards.ts';
@@ -340,7 +341,7 @@ export class RecordFlight extends Flight implements WriteProgress {
 
   /** Nobody else will answer. Who missed the rows gets them from here, as any row that a replica missed. */
   #end(): void {
-    const { flights, hints, topology, self } = this.#context;
+    const { flights, topology, self } = this.#context;
     if (this.#isOver) return;
     this.#isOver = true;
     flights.remove(this);
@@ -348,7 +349,7 @@ export class RecordFlight extends Flight implements WriteProgress {
     if (applied === undefined || !applied.has(self)) return;
     for (const peer of this.#plan.targets) {
       if (applied.has(peer) || !topology.has(peer)) continue;
-      for (const [rowKey, row] of this.#record.rows) hints.refer(peer, rowKey, rowTime(row));
+      for (const [rowKey, row] of this.#record.rows) hintMissedRow(this.#context, peer, rowKey, row);
     }
   }
 }

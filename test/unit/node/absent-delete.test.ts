@@ -173,3 +173,16 @@ it('a delete reaches a write that only fallback nodes acknowledged', () => {
   assert.equal(replicas.run('del'), 0);
   replicas.assertGone();
 });
+
+for (const [name, policy] of Object.entries({ quorum, linearizable })) {
+  it(`a delete reaches a replica that was away, also if the others have evicted its tombstone: ${name}`, () => {
+    const replicas = new Replicas(policy, true);
+    replicas.cluster.mustWrite(replicas.last, key, 'old');
+    replicas.cluster.advance(200, 20);
+    replicas.cluster.isolate(replicas.last);
+    replicas.cluster.advance(2000, 50);
+    assert.equal(replicas.run('del'), 1);
+    replicas.leaveOnLast();
+    replicas.assertGone();
+  });
+}
