@@ -94,5 +94,7 @@ export interface PubSubApi {
   count(kind: TopicKind, name: ByteString, done: (subscribers: number) => void): void;
   /** All names that somebody in the cluster subscribed to. */
   names(kind: TopicKind): ReadonlySet<ByteString>;
+  /** The other nodes that are known to subscribe to a name under `TOPIC_NODES`. */
+  subscribedNodes(name: ByteString): readonly string[];
   readonly figures: PubSubFigures;
 }

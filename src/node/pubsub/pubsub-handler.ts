@@ -224,6 +224,11 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     return names;
   }
 
+  subscribedNodes(name: ByteString): readonly NodeId[] {
+    const peers = [...this.#interest.peers].filter(({ names }) => names[TOPIC_NODES]!.has(name));
+    return peers.map(({ link }) => link.member.id);
+  }
+
   /** The nodes that want what other nodes tell under this name, or may. */
   nodesWanting(name: ByteString): readonly Link[] {
     return [...this.#interest.ofName(TOPIC_NODES, name)].map(({ link }) => link);
