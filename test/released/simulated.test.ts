@@ -113,7 +113,14 @@ class Upgrade implements Guest {
     node.peerUp = (peer) => up(peer, releasedVersion);
     node.readCollection = (_key, _options, done) =>
       done(new CodedError('unsupported', 'none', 'the release has no collections'), undefined);
-    return node;
+    // Simulated clients use the present dispatcher, which calls these too.
+    return Object.assign(node, {
+      eventClasses: 0,
+      onNotes: () => {},
+      tell: () => {},
+      writeNow: () => undefined,
+      takesPrograms: () => false,
+    });
   };
 }
 
