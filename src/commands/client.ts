@@ -32,9 +32,14 @@ function isPrintable(bytes: Uint8Array): boolean {
   return bytes.every((byte) => byte > 0x20 && byte < 0x7f);
 }
 
+/** @throws CommandError if a client cannot have this name */
+export function checkName(name: Uint8Array): void {
+  if (!isPrintable(name)) refuse(errorName);
+}
+
 /** Names the session; an empty name takes it away. */
 export function setName(session: Session, name: Uint8Array): void {
-  if (!isPrintable(name)) refuse(errorName);
+  checkName(name);
   session.name = byteString(name);
 }
 

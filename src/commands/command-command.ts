@@ -195,6 +195,7 @@ function argumentDocs(argument: Argument): MapReply {
   const flags: string[] = [];
   if (argument.optional) flags.push('optional');
   if (argument.multiple) flags.push('multiple');
+  if (argument.multipleToken === true) flags.push('multiple_token');
   if (flags.length > 0) pairs.push(['flags', new SetReply(statuses(flags))]);
   if (argument.arguments.length > 0) pairs.push(['arguments', argument.arguments.map(argumentDocs)]);
   return new MapReply(pairs);

@@ -23,8 +23,11 @@ export function entriesUpTo(stream: Stream, id: StreamId): number {
 
 /** How many entries a group has not read yet; null where that is not known. */
 export function lagOf(stream: Stream, { lastId, entriesRead }: Group): number | null {
-  const { entriesAdded } = stream.facts;
-  if (entriesAdded === 0) return 0;
+  const { entriesAdded, maxDeletedId } = stream.facts;
+  const { length, firstId } = stream;
+  if (entriesAdded === 0 || length === 0) return 0;
+  // Trimming removed entries that the group never read.
+  if (lastId < firstId && maxDeletedId < firstId) return length;
   const isCounted = entriesRead !== READ_UNKNOWN && !hasGaps(stream, lastId);
   const read = isCounted ? entriesRead : entriesUpTo(stream, lastId);
   return read === READ_UNKNOWN ? null : entriesAdded - read;

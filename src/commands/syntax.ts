@@ -7,7 +7,7 @@
  * ```
  *
  * Small letters name an argument, capitals are words of the command as they are typed. `[…]` may be left
- * out, `a|b` is one of them, `(…)` groups, `…...` may be repeated, `name=` names a group, `name:type`
+ * out, `a|b` is one of them, `(…)` groups, `…...` may be repeated, `name=` names a group or its only argument, `name:type`
  * gives a type other than the usual one of that name (`usualTypes`) or `string`.
  */
 
@@ -20,6 +20,8 @@ export interface Argument {
   readonly token: string | undefined;
   readonly optional: boolean;
   readonly multiple: boolean;
+  /** The token is repeated with each value: `[GET pattern]...`, as opposed to `[ID id...]`. */
+  readonly multipleToken?: boolean;
   /** The alternatives of a `oneof`, the parts of a `block`. */
   readonly arguments: readonly Argument[];
 }
@@ -88,8 +90,8 @@ class SyntaxReader {
   #part(): Argument {
     let part = this.#one();
     if (this.#next === '...') {
-      this.#at++;
-      part = { ...part, multiple: true };
+      const isGroup = /^[\])]$/.test(this.#words[this.#at++ - 1]!);
+      part = { ...part, multiple: true, multipleToken: isGroup && part.token !== undefined };
     }
     return part;
   }
@@ -117,6 +119,7 @@ class SyntaxReader {
     const after = this.#words[this.#at + 1]!;
     const isOfGroup = isToken(after) || (name !== undefined && after === '[');
     if (isToken(this.#next!) && isOfGroup) token = this.#words[this.#at++]!;
+    const startsWithGroup = this.#next === '(';
     const alternatives = [this.sequence()];
     while (this.#next === '|') {
       this.#at++;
@@ -129,17 +132,16 @@ class SyntaxReader {
       return { ...block(name ?? 'option', choices), type: 'oneof', token, optional };
     }
     const [first, ...rest] = alternatives[0]!;
-    const isWord = first!.type === 'pure-token';
-    if (rest.length === 0 && (name === undefined || isWord))
-      return { ...first!, name: name ?? first!.name, optional };
-    if (first!.optional) return { ...block(name ?? 'data', [first!, ...rest]), token, optional };
+    if (rest.length === 0) return { ...first!, name: name ?? first!.name, optional };
+    if (first!.optional || startsWithGroup)
+      return { ...block(name ?? 'data', [first!, ...rest]), token, optional };
     token = first!.token;
     return { ...block(name ?? 'data', [{ ...first!, token: undefined }, ...rest]), token, optional };
   }
 }
 
 function isToken(word: string): boolean {
-  return /^[A-Z]/.test(word);
+  return /^[A-Z$*~=]/.test(word);
 }
 
 function plain(word: string, token: string | undefined): Argument {
@@ -158,11 +160,12 @@ function block(name: string, parts: readonly Argument[]): Argument {
   return { name, type: 'block', token: undefined, optional: false, multiple: false, arguments: parts };
 }
 
-/** A line of syntax without what only the table needs: names of groups, types. */
+/** A line of syntax without what only the table needs: names of groups, types, parentheses that only hold a name. */
 export function syntaxForPeople(syntax: string): string {
   return syntax
     .replace(/([[(])[a-z_-]+=/g, '$1')
     .replace(/:[a-z-]+/g, '')
+    .replace(/\(([^()|]*)\)(?!\.\.\.)/g, '$1')
     .replaceAll('...', ' ...')
     .replaceAll('|', ' | ');
 }

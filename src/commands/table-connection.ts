@@ -18,7 +18,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
     since: '6.0.0',
     summary: 'Handshake with Redis',
     complexity: 'O(1)',
-    syntax: '[arguments=protover [username_password=AUTH username password] [SETNAME clientname]]',
+    syntax: '[arguments=protover [auth=AUTH username password] [SETNAME clientname]]',
     order: 'barrier',
     differs:
       '`mode` is always `cluster`, also with one node. The server names itself `redis` and a version of Redis, since clients choose by it.',
@@ -124,6 +124,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
       },
       {
         name: 'setname',
+        tips: 'request_policy:all_nodes response_policy:all_succeeded',
         arity: 3,
         flags: 'noscript loading stale',
         categories: 'slow connection',
@@ -136,6 +137,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
       },
       {
         name: 'setinfo',
+        tips: 'request_policy:all_nodes response_policy:all_succeeded',
         arity: 4,
         flags: 'noscript loading stale',
         categories: 'slow connection',
@@ -170,7 +172,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
         since: '2.4.0',
         summary: 'Get the list of client connections',
         complexity: 'O(N) where N is the number of client connections',
-        syntax: '[normal_master_replica_pubsub=TYPE NORMAL|MASTER|REPLICA|PUBSUB] [id=ID client-id...]',
+        syntax: '[client-type=TYPE NORMAL|MASTER|REPLICA|PUBSUB] [ID client-id...]',
         order: 'barrier',
         differs:
           'Fields that would be invented are left out (`fd`, `events`, sizes of buffers that do not exist). A list of more than 128 MiB is refused.',
@@ -184,7 +186,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
         since: '3.2.0',
         summary: 'Instruct the server whether to reply to commands',
         complexity: 'O(1)',
-        syntax: '(on_off_skip=ON|OFF|SKIP)',
+        syntax: '(action=ON|OFF|SKIP)',
         order: 'barrier',
       },
       {
@@ -272,7 +274,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
         since: '5.0.0',
         summary: 'Unblock a client blocked in a blocking command from a different connection',
         complexity: 'O(N) where N is the number of client connections',
-        syntax: 'client-id:integer [timeout_error=TIMEOUT|ERROR]',
+        syntax: 'client-id:integer [unblock-type=TIMEOUT|ERROR]',
         order: 'barrier',
         differs: 'Ends no `WAIT`.',
       },
@@ -286,7 +288,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
         summary: 'Kill the connection of a client',
         complexity: 'O(N) where N is the number of client connections',
         syntax:
-          '(filter=ip-port|(new-format=[ID client-id]|[type=TYPE NORMAL|MASTER|SLAVE|REPLICA|PUBSUB]|[USER username]|[ADDR ip-port]|[LADDR ip-port]|[SKIPME yes-no])...)',
+          '(filter=(old-format=ip-port)|(new-format=[ID client-id]|[client-type=TYPE NORMAL|MASTER|SLAVE|REPLICA|PUBSUB]|[USER username]|[addr=ADDR ip-port]|[laddr=LADDR ip-port]|[skipme=SKIPME YES|NO])...)',
         order: 'barrier',
         differs: '`MAXAGE` is not known.',
       },

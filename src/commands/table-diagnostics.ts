@@ -37,7 +37,7 @@ const onShards = 'request_policy:all_shards response_policy:special';
 
 const acl = container('acl', '6.0.0', 'A container for commands about users', [
   {
-    ...{ ...ofAnybody, name: 'cat', arity: -2, since: '6.0.0', syntax: '[categoryname]' },
+    ...{ ...ofAnybody, name: 'cat', arity: -2, since: '6.0.0', syntax: '[category]' },
     summary: 'List the categories of commands, or the commands of one',
   },
   {

@@ -70,7 +70,7 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = [
         flags: 'write noscript',
         summary: 'Deleting all functions',
         complexity: 'O(N) where N is the number of functions deleted',
-        syntax: '[async=ASYNC|SYNC]',
+        syntax: '[flush-type=ASYNC|SYNC]',
       },
       {
         ...common,

@@ -25,8 +25,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     since: '3.2.0',
     summary: 'Add one or more geospatial items in the geospatial index represented using a sorted set',
     complexity: 'O(log(N)) for each item added, where N is the number of elements in the sorted set.',
-    syntax:
-      'key [condition=NX|XX] [change=CH] (longitude_latitude_member=longitude:double latitude:double member)...',
+    syntax: 'key [condition=NX|XX] [change=CH] (data=longitude:double latitude:double member)...',
     order: 'update',
   },
   {
@@ -52,7 +51,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     since: '3.2.0',
     summary: 'Returns members of a geospatial index as standard geohash strings',
     complexity: 'O(log(N)) for each member requested, where N is the number of elements in the sorted set.',
-    syntax: 'key member...',
+    syntax: 'key [member]...',
     order: 'read',
   },
   {
@@ -65,7 +64,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     since: '3.2.0',
     summary: 'Returns longitude and latitude of members of a geospatial index',
     complexity: 'O(N) where N is the number of members requested.',
-    syntax: 'key member...',
+    syntax: 'key [member]...',
     order: 'read',
   },
   {
@@ -81,7 +80,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     complexity:
       'O(N+log(M)) where N is the number of elements in the grid-aligned bounding box area around the shape provided as the filter and M is the number of items inside the shape',
     syntax:
-      'key (from=FROMMEMBER member|(longitude_latitude=FROMLONLAT longitude:double latitude:double)) (by=(circle=BYRADIUS radius:double (unit=M|KM|FT|MI))|(box=BYBOX width:double height:double (unit=M|KM|FT|MI))) [order=ASC|DESC] [count=COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]',
+      'key (from=FROMMEMBER member|(fromlonlat=FROMLONLAT longitude:double latitude:double)) (by=(circle=(BYRADIUS radius:double) (unit=M|KM|FT|MI))|(box=(BYBOX width:double) height:double (unit=M|KM|FT|MI))) [order=ASC|DESC] [count-block=(COUNT count) [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]',
     order: 'read',
     differs: order,
   },
@@ -98,7 +97,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     complexity:
       'O(N+log(M)) where N is the number of elements in the grid-aligned bounding box area around the shape provided as the filter and M is the number of items inside the shape',
     syntax:
-      'destination source (from=FROMMEMBER member|(longitude_latitude=FROMLONLAT longitude:double latitude:double)) (by=(circle=BYRADIUS radius:double (unit=M|KM|FT|MI))|(box=BYBOX width:double height:double (unit=M|KM|FT|MI))) [order=ASC|DESC] [count=COUNT count [ANY]] [STOREDIST]',
+      'destination source (from=FROMMEMBER member|(fromlonlat=FROMLONLAT longitude:double latitude:double)) (by=(circle=(BYRADIUS radius:double) (unit=M|KM|FT|MI))|(box=(BYBOX width:double) height:double (unit=M|KM|FT|MI))) [order=ASC|DESC] [count-block=(COUNT count) [ANY]] [STOREDIST]',
     order: 'update',
     differs: `${inOneSlot} ${order}`,
   },
@@ -115,7 +114,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     complexity:
       'O(N+log(M)) where N is the number of elements inside the bounding box of the circular area delimited by center and radius and M is the number of items inside the index.',
     syntax:
-      'key longitude:double latitude:double radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count=COUNT count [ANY]] [order=ASC|DESC] [STORE key] [STOREDIST key]',
+      'key longitude:double latitude:double radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count-block=(COUNT count) [ANY]] [order=ASC|DESC] [store=(storekey=STORE key)|(storedistkey=STOREDIST key)]',
     order: 'update',
     differs: `${inOneSlot} ${order}`,
   },
@@ -131,7 +130,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     complexity:
       'O(N+log(M)) where N is the number of elements inside the bounding box of the circular area delimited by center and radius and M is the number of items inside the index.',
     syntax:
-      'key longitude:double latitude:double radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count=COUNT count [ANY]] [order=ASC|DESC]',
+      'key longitude:double latitude:double radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count-block=(COUNT count) [ANY]] [order=ASC|DESC]',
     order: 'read',
     differs: order,
   },
@@ -148,7 +147,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     complexity:
       'O(N+log(M)) where N is the number of elements inside the bounding box of the circular area delimited by center and radius and M is the number of items inside the index.',
     syntax:
-      'key member radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count=COUNT count [ANY]] [order=ASC|DESC] [STORE key] [STOREDIST key]',
+      'key member radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count-block=(COUNT count) [ANY]] [order=ASC|DESC] [store=(storekey=STORE key)|(storedistkey=STOREDIST key)]',
     order: 'update',
     differs: `${inOneSlot} ${order}`,
   },
@@ -164,7 +163,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     complexity:
       'O(N+log(M)) where N is the number of elements inside the bounding box of the circular area delimited by center and radius and M is the number of items inside the index.',
     syntax:
-      'key member radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count=COUNT count [ANY]] [order=ASC|DESC]',
+      'key member radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count-block=(COUNT count) [ANY]] [order=ASC|DESC]',
     order: 'read',
     differs: order,
   },

@@ -16,7 +16,7 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     summary: 'Set the string value of a hash field',
     complexity:
       'O(1) for each field/value pair added, so O(N) to add N field/value pairs when the command is called with multiple field/value pairs',
-    syntax: 'key (field_value=field value)...',
+    syntax: 'key (data=field value)...',
     order: 'update',
   },
   {
@@ -42,7 +42,7 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     since: '2.0.0',
     summary: 'Set multiple hash fields to multiple values',
     complexity: 'O(N) where N is the number of fields being set',
-    syntax: 'key (field_value=field value)...',
+    syntax: 'key (data=field value)...',
     order: 'update',
   },
   {

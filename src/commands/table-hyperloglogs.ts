@@ -4,6 +4,16 @@
 
 import type { CommandSpec } from './command.ts';
 
+/** Listed so that ACL rules written for Redis can name them. */
+const ofRedisTests = {
+  group: 'hyperloglog',
+  since: '2.8.9',
+  summary: 'Refused: an internal command of the test suite of Redis',
+  refusal: 'it is an internal command of the test suite of Redis',
+  complexity: 'O(1)',
+  order: 'free',
+} as const;
+
 export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'pfadd',
@@ -45,5 +55,23 @@ export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'destkey:key [sourcekey:key]...',
     order: 'update',
     differs: 'The keys may lie in different slots. What is added to the first meanwhile stays.',
+  },
+  {
+    ...ofRedisTests,
+    name: 'pfdebug',
+    arity: 3,
+    flags: 'write denyoom admin',
+    keys: { first: 2, last: 2, step: 1, flags: 'RW access' },
+    categories: 'write hyperloglog admin slow dangerous',
+    syntax: 'subcommand key',
+    order: 'update',
+  },
+  {
+    ...ofRedisTests,
+    name: 'pfselftest',
+    arity: 1,
+    flags: 'admin',
+    categories: 'hyperloglog admin slow dangerous',
+    syntax: '',
   },
 ];

@@ -51,7 +51,14 @@ const latency = container('latency', '2.8.13', 'A container for latency diagnost
     differs: 'One call in eight is timed, until it was answered; counts are scaled up from those.',
   },
   {
-    ...{ ...ofAdmin, name: 'reset', arity: -2, since: '2.8.13', syntax: '[event]...', tips: resets },
+    ...{
+      ...ofAdmin,
+      name: 'reset',
+      arity: -2,
+      since: '2.8.13',
+      syntax: '[event]...',
+      tips: `${onAll} response_policy:agg_sum`,
+    },
     summary: 'Reset latency data for one or more events',
   },
   {

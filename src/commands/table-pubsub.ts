@@ -39,7 +39,7 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
     since: '2.0.0',
     summary: 'Listen for messages published to channels matching the given patterns',
     complexity: 'O(N) where N is the number of patterns the client is already subscribed to.',
-    syntax: '(pattern=pattern)...',
+    syntax: 'pattern...',
     order: 'barrier',
     differs: 'As `SUBSCRIBE`. A pattern has at most 1024 bytes.',
   },

@@ -25,6 +25,7 @@ function refused(group: string, refusal: string, rows: readonly Row[], categorie
 
 const apart = 'admin noscript no_async_loading';
 const follower = 'admin noscript stale no_async_loading';
+const master = '(args=(host-port=host port:integer)|(no-one=(NO) ONE))';
 
 /** Those that stand alone. */
 export const REFUSED_COMMANDS: readonly CommandSpec[] = [
@@ -42,8 +43,8 @@ export const REFUSED_COMMANDS: readonly CommandSpec[] = [
     'server',
     'there is no master to follow: every node takes every write, and sends it to the others that hold the key; DUMP and RESTORE carry keys to and from a Redis',
     [
-      ['replicaof', 3, follower, '5.0.0', 'host port:integer'],
-      ['slaveof', 3, follower, '1.0.0', 'host port:integer'],
+      ['replicaof', 3, follower, '5.0.0', master],
+      ['slaveof', 3, follower, '1.0.0', master],
       [
         'failover',
         -1,
@@ -59,7 +60,7 @@ export const REFUSED_COMMANDS: readonly CommandSpec[] = [
   ...refused('server', 'a node ends with its process: send that a SIGTERM', [
     [
       ...(['shutdown', -1, 'admin noscript loading stale no_multi allow_busy', '7.0.0'] as const),
-      '[nosave_save=NOSAVE|SAVE] [NOW] [FORCE] [ABORT]',
+      '[save-selector=NOSAVE|SAVE] [NOW] [FORCE] [ABORT]',
     ],
   ]),
   ...refused(
@@ -82,7 +83,16 @@ export const REFUSED_OF_CLIENT: readonly CommandSpec[] = refused(
 export const REFUSED_OF_CONFIG: readonly CommandSpec[] = refused(
   'server',
   'the configuration file is written by hand: what CONFIG SET changes ends with the process',
-  [['rewrite', 2, 'admin noscript loading stale', '2.8.0', '']],
+  [
+    [
+      'rewrite',
+      2,
+      'admin noscript loading stale',
+      '2.8.0',
+      '',
+      'request_policy:all_nodes response_policy:all_succeeded',
+    ],
+  ],
 );
 
 export const REFUSED_OF_ACL: readonly CommandSpec[] = refused(
@@ -93,7 +103,7 @@ export const REFUSED_OF_ACL: readonly CommandSpec[] = refused(
 
 export const REFUSED_OF_MODULE: readonly CommandSpec[] = refused('server', 'no modules can be loaded', [
   ['load', -3, apart, '4.0.0', 'path [arg]...'],
-  ['loadex', -3, apart, '7.0.0', 'path [configs=CONFIG name value]... [args=ARGS arg]...'],
+  ['loadex', -3, apart, '7.0.0', 'path [configs=CONFIG name value]... [args=ARGS arg...]'],
   ['unload', 3, apart, '4.0.0', 'name'],
 ]);
 
@@ -104,16 +114,16 @@ export const REFUSED_OF_CLUSTER: readonly CommandSpec[] = refused(
   'nodes give out slots among themselves; nodes come and go by `dure node`',
   [
     ['addslots', -3, node, '3.0.0', 'slot...'],
-    ['addslotsrange', -4, node, '7.0.0', '(start-slot_end-slot=start-slot:integer end-slot:integer)...'],
+    ['addslotsrange', -4, node, '7.0.0', '(range=start-slot:integer end-slot:integer)...'],
     ['bumpepoch', 2, node, '3.0.0', '', 'nondeterministic_output'],
     ['delslots', -3, node, '3.0.0', 'slot...'],
-    ['delslotsrange', -4, node, '7.0.0', '(start-slot_end-slot=start-slot:integer end-slot:integer)...'],
+    ['delslotsrange', -4, node, '7.0.0', '(range=start-slot:integer end-slot:integer)...'],
     ['failover', -2, node, '3.0.0', '[options=FORCE|TAKEOVER]'],
     ['flushslots', 2, node, '3.0.0', ''],
     ['forget', 3, node, '3.0.0', 'node-id'],
-    ['meet', -4, node, '3.0.0', 'ip port:integer [cluster_bus_port:integer]'],
+    ['meet', -4, node, '3.0.0', 'ip port:integer [cluster-bus-port:integer]'],
     ['replicate', 3, node, '3.0.0', 'node-id'],
-    ['reset', -2, 'admin noscript stale', '3.0.0', '[hard_soft=HARD|SOFT]'],
+    ['reset', -2, 'admin noscript stale', '3.0.0', '[reset-type=HARD|SOFT]'],
     ['saveconfig', 2, node, '3.0.0', ''],
     ['set-config-epoch', 3, node, '3.0.0', 'config-epoch:integer'],
     [
@@ -121,7 +131,7 @@ export const REFUSED_OF_CLUSTER: readonly CommandSpec[] = refused(
       -4,
       node,
       '3.0.0',
-      'slot (subcommand=IMPORTING node-id|MIGRATING node-id|NODE node-id|STABLE)',
+      'slot (subcommand=(importing=IMPORTING node-id)|(migrating=MIGRATING node-id)|(node=NODE node-id)|STABLE)',
     ],
   ],
 );

@@ -76,7 +76,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
       },
       {
         name: 'getkeys',
-        arity: -4,
+        arity: -3,
         flags: 'loading stale',
         categories: 'slow connection',
         group: 'server',
@@ -88,14 +88,14 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
       },
       {
         name: 'getkeysandflags',
-        arity: -4,
+        arity: -3,
         flags: 'loading stale',
         categories: 'slow connection',
         group: 'server',
         since: '7.0.0',
         summary: 'Extract keys and what happens to them given a full Redis command',
         complexity: 'O(N) where N is the number of arguments to the command',
-        syntax: '',
+        syntax: 'command [arg]...',
         order: 'free',
       },
       {
@@ -132,7 +132,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
         since: '2.0.0',
         summary: 'Get the values of configuration parameters',
         complexity: 'O(N) when N is the number of configuration parameters provided',
-        syntax: '(parameter=parameter)...',
+        syntax: 'parameter...',
         order: 'free',
         differs:
           'Only parameters that mean something here, under their Redis names, and those of Dure, `dure-…`.',
@@ -147,13 +147,14 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
         since: '2.0.0',
         summary: 'Set configuration parameters to the given values',
         complexity: 'O(N) when N is the number of configuration parameters provided',
-        syntax: '(parameter_value=parameter value)...',
+        syntax: '(data=parameter value)...',
         order: 'barrier',
         differs:
           'Changes this node until it stops; the configuration file is not written. `notify-keyspace-events` holds on all nodes, and stays: see [events of keys](publish-subscribe.md#events-of-keys).',
       },
       {
         name: 'resetstat',
+        tips: 'request_policy:all_nodes response_policy:all_succeeded',
         arity: 2,
         flags: 'admin noscript loading stale',
         categories: 'admin slow dangerous',

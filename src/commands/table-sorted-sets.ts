@@ -18,7 +18,7 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
     summary: 'Add one or more members to a sorted set, or update its score if it already exists',
     complexity: 'O(log(N)) for each item added, where N is the number of elements in the sorted set.',
     syntax:
-      'key [condition=NX|XX] [comparison=GT|LT] [change=CH] [increment=INCR] (score_member=score:double member)...',
+      'key [condition=NX|XX] [comparison=GT|LT] [change=CH] [increment=INCR] (data=score:double member)...',
     order: 'update',
     differs: 'Scores are decimal, here and in all commands of sorted sets: hexadecimal (`0x10`) is refused.',
   },
@@ -125,8 +125,7 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
     summary: 'Return a range of members in a sorted set',
     complexity:
       'O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements returned.',
-    syntax:
-      'key start:string stop [sortby=BYSCORE|BYLEX] [REV] [offset_count=LIMIT offset count] [WITHSCORES]',
+    syntax: 'key start:string stop [sortby=BYSCORE|BYLEX] [REV] [limit=LIMIT offset count] [WITHSCORES]',
     order: 'read',
   },
   {
@@ -154,7 +153,7 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
     summary: 'Return a range of members in a sorted set, by score',
     complexity:
       'O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you can consider it O(log(N)).',
-    syntax: 'key min:double max:double [WITHSCORES] [offset_count=LIMIT offset count]',
+    syntax: 'key min:double max:double [WITHSCORES] [limit=LIMIT offset count]',
     order: 'read',
   },
   {
@@ -168,7 +167,7 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
     summary: 'Return a range of members in a sorted set, by score, with scores ordered from high to low',
     complexity:
       'O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you can consider it O(log(N)).',
-    syntax: 'key max:double min:double [WITHSCORES] [offset_count=LIMIT offset count]',
+    syntax: 'key max:double min:double [WITHSCORES] [limit=LIMIT offset count]',
     order: 'read',
   },
   {
@@ -182,7 +181,7 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
     summary: 'Return a range of members in a sorted set, by lexicographical range',
     complexity:
       'O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you can consider it O(log(N)).',
-    syntax: 'key min max [offset_count=LIMIT offset count]',
+    syntax: 'key min max [limit=LIMIT offset count]',
     order: 'read',
   },
   {
@@ -197,7 +196,7 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
       'Return a range of members in a sorted set, by lexicographical range, ordered from higher to lower strings',
     complexity:
       'O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you can consider it O(log(N)).',
-    syntax: 'key max min [offset_count=LIMIT offset count]',
+    syntax: 'key max min [limit=LIMIT offset count]',
     order: 'read',
   },
   {
@@ -211,7 +210,7 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
     summary: 'Store a range of members from sorted set into another key',
     complexity:
       'O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements stored into the destination key.',
-    syntax: 'dst:key src:key min max [sortby=BYSCORE|BYLEX] [REV] [offset_count=LIMIT offset count]',
+    syntax: 'dst:key src:key min max [sortby=BYSCORE|BYLEX] [REV] [limit=LIMIT offset count]',
     order: 'update',
     differs: inOneSlot,
   },

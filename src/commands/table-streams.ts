@@ -42,7 +42,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
         since: '5.0.0',
         summary: 'Get information about a stream',
         complexity: 'O(1)',
-        syntax: 'key [full=FULL [COUNT count]]',
+        syntax: 'key [full-block=(FULL) [COUNT count]]',
         order: 'read',
         differs: '`radix-tree-keys` and `radix-tree-nodes` tell nothing of its size: there is no such tree.',
       },
@@ -70,7 +70,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
         since: '5.0.0',
         summary: 'List the consumers in a consumer group',
         complexity: 'O(1)',
-        syntax: 'key groupname',
+        syntax: 'key group',
         order: 'read',
       },
       {
@@ -128,7 +128,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
       'Changes (or acquires) ownership of a message in a consumer group, as if the message was delivered to the specified consumer',
     complexity: 'O(log N) with N being the number of messages in the PEL of the consumer group',
     syntax:
-      'key group consumer min-idle-time id... [IDLE ms:integer] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]',
+      'key group consumer min-idle-time id... [IDLE ms:integer] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]',
     order: 'update',
     differs: '`RETRYCOUNT` over 2^48 - 1 becomes that.',
   },
@@ -168,7 +168,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
         since: '6.2.0',
         summary: 'Create a consumer in a consumer group',
         complexity: 'O(1)',
-        syntax: 'key groupname consumername',
+        syntax: 'key group consumer',
         order: 'update',
       },
       {
@@ -181,7 +181,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
         since: '5.0.0',
         summary: 'Create a consumer group',
         complexity: 'O(1)',
-        syntax: 'key groupname (id=id|$) [MKSTREAM] [ENTRIESREAD entries_read:integer]',
+        syntax: 'key group (id-selector=id|(new-id=$)) [MKSTREAM] [ENTRIESREAD entries-read:integer]',
         order: 'update',
       },
       {
@@ -194,7 +194,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
         since: '5.0.0',
         summary: 'Destroy a consumer group',
         complexity: "O(N) where N is the number of entries in the group's pending entries list (PEL).",
-        syntax: 'key groupname',
+        syntax: 'key group',
         order: 'update',
       },
       {
@@ -207,7 +207,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
         since: '5.0.0',
         summary: 'Delete a consumer from a consumer group',
         complexity: 'O(1)',
-        syntax: 'key groupname consumername',
+        syntax: 'key group consumer',
         order: 'update',
       },
       {
@@ -232,7 +232,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
         since: '5.0.0',
         summary: 'Set a consumer group to an arbitrary last delivered ID value',
         complexity: 'O(1)',
-        syntax: 'key groupname (id=id|$) [ENTRIESREAD entries_read:integer]',
+        syntax: 'key group (id-selector=id|(new-id=$)) [entriesread=ENTRIESREAD entries-read:integer]',
         order: 'update',
       },
     ],
@@ -250,7 +250,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     complexity:
       'For each stream mentioned: O(M) with M being the number of elements returned. If M is constant (e.g. always asking for the first 10 elements with COUNT), you can consider it O(1). On the other side when XREADGROUP blocks, XADD will pay the O(N) time in order to serve the N clients blocked on the stream getting new data',
     syntax:
-      '(group_consumer=GROUP group consumer) [COUNT count] [BLOCK milliseconds] [NOACK] (streams=STREAMS key... id...)',
+      '(group-block=GROUP group consumer) [COUNT count] [BLOCK milliseconds] [NOACK] (streams=STREAMS key... id...)',
     order: 'update',
     differs:
       'The streams must lie in one slot. A group or consumer may be named `STREAMS` only where `GROUP` is the first option.',
@@ -281,7 +281,8 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     summary: "Trims the stream to (approximately if '~' is passed) a certain size",
     complexity:
       'O(N), with N being the number of evicted entries. Constant times are very small however, since entries are organized in macro nodes containing multiple entries that can be released with a single deallocation',
-    syntax: 'key (trim=(strategy=MAXLEN|MINID) [operator==|~] threshold [LIMIT count])',
+    syntax:
+      'key (trim=(strategy=MAXLEN|MINID) [operator=(equal==)|(approximately=~)] threshold [LIMIT count])',
     order: 'update',
     differs: 'With `~` it removes as many entries as without, up to `LIMIT`.',
   },
@@ -295,7 +296,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     since: '5.0.0',
     summary: 'An internal command for replicating stream values',
     complexity: 'O(1)',
-    syntax: 'key last-id [ENTRIESADDED entries_added:integer] [MAXDELETEDID max_deleted_entry_id]',
+    syntax: 'key last-id [ENTRIESADDED entries-added:integer] [MAXDELETEDID max-deleted-id]',
     order: 'update',
     differs: '`ENTRIESADDED` over 2^48 - 1 becomes that.',
   },
@@ -312,7 +313,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     complexity:
       'O(1) when adding a new entry, O(N) when trimming where N being the number of entries evicted',
     syntax:
-      'key [NOMKSTREAM] [trim=(strategy=MAXLEN|MINID) [operator==|~] threshold [LIMIT count]] (id_or_auto=*|id) (field_value=field value)...',
+      'key [NOMKSTREAM] [trim=(strategy=MAXLEN|MINID) [operator=(equal==)|(approximately=~)] threshold [LIMIT count]] (id-selector=(auto-id=*)|id) (data=field value)...',
     order: 'update',
     differs: 'With `~` it removes as many entries as without, up to `LIMIT`.',
   },

@@ -3,5 +3,5 @@
  * talk to, so that one names the Redis whose commands and replies Dure follows.
  */
 
-/** Sent as `redis_version` and in HELLO. Differential tests compare with a Redis 7.0 server. */
+/** Sent as `redis_version` and in HELLO. Differential tests compare with a Redis 7.2 server. */
 export const REDIS_VERSION = '7.2.4';

@@ -94,46 +94,13 @@ const allowed: readonly {
   },
 ];
 
-/** Whose arguments are told otherwise than in Redis 7.0, which is vague there. */
-const rewritten = new Set([
-  'bitfield',
-  'bitfield_ro',
-  'client|tracking',
-  'xadd',
-  'xgroup|create',
-  'xgroup|setid',
-  'xtrim',
-  'client|kill',
-  'command|getkeys',
-  'flushall',
-  'flushdb',
-  'script|flush',
-  'geosearch',
-  'geosearchstore',
-  'georadius',
-  'georadius_ro',
-  'georadiusbymember',
-  'georadiusbymember_ro',
-  'pfmerge',
-  'sort',
-  'sort_ro',
-  'module|loadex',
-  'replicaof',
-  'slaveof',
-]);
-
-/** Redis 7.2 gave them another argument, and the server here may be older; of MIGRATE no keys are told, since it takes none. */
-const newer = new Set(['zrank', 'zrevrank', 'migrate']);
-
-/** Of what concerns all keys any node answers for all: no client is to ask every node and to add up. */
+/** Of what concerns all keys or users any node answers for all: no client is to ask every node and to add up. */
 const wholeAnywhere = new Set([
   ...['scan', 'keys', 'randomkey', 'dbsize', 'flushdb', 'flushall'],
+  ...['acl|setuser', 'acl|deluser', 'acl|save'],
   ...['script|exists', 'script|flush', 'script|kill', 'script|load'],
   ...['delete', 'flush', 'kill', 'load', 'restore', 'stats'].map((name) => `function|${name}`),
 ]);
-
-/** Redis tests itself by them. */
-const withoutMeaning = ['pfdebug', 'pfselftest'];
 
 /** The names of a command and its subcommands in COMMAND. */
 function namesIn(info: RespValue): string[] {
@@ -336,27 +303,18 @@ describe('random commands get the replies of redis-server', { skip }, () => {
       const [ours] = oursOf(client, args) as readonly RespValue[];
       const docs = ['COMMAND', 'DOCS', fullName];
       const theirArguments = shapeOf((await redis.ask(docs)) as MapReply);
-      if (newer.has(fullName) || show(theirs) === 'null') continue;
-      // Since Redis 7.2 scripts may call the pops that wait.
-      const isPop = /^b[lrz]/.test(fullName);
-      same(fullName, showInfo(ours!), isPop ? showInfo(theirs).replace(' +noscript', '') : showInfo(theirs));
+      // MIGRATE is refused, so it declares no keys.
+      if (fullName === 'migrate' || show(theirs) === 'null') continue;
+      same(fullName, showInfo(ours!), showInfo(theirs));
       same(`tips of ${fullName}`, tipsOf(ours!), tipsOf(theirs));
       if (wholeAnywhere.has(fullName)) assert.doesNotMatch(show(ours!), /request_policy/);
-      if (!rewritten.has(fullName)) {
-        same(`arguments of ${fullName}`, shapeOf(oursOf(client, docs) as MapReply), theirArguments);
-      }
+      same(`arguments of ${fullName}`, shapeOf(oursOf(client, docs) as MapReply), theirArguments);
       compared++;
     }
     assert.deepEqual(differences, []);
     const names = ((await redis.ask(['COMMAND'])) as readonly RespValue[]).flatMap(namesIn);
-    const missing: string[] = [];
-    for (const name of names) {
-      if (dispatcher.context.table.findFull(name) !== undefined) continue;
-      // A later server has more.
-      const since = /"since": "(\d+\.\d+)/.exec(show(await redis.ask(['COMMAND', 'DOCS', name])))![1];
-      if (Number(since) <= 7.2) missing.push(name);
-    }
-    assert.deepEqual(missing.sort(), withoutMeaning);
+    const missing = names.filter((name) => dispatcher.context.table.findFull(name) === undefined);
+    assert.deepEqual(missing, []);
     await redis.ask(['RESET']);
     assert.ok(compared > 300, `${compared} commands were compared`);
   });

@@ -2,9 +2,6 @@
  * Users against the real thing: commands of a list, given by several connections, and random rules, get the replies that
  * `redis-server` gives.
  *
- * Redis 7.2 is followed to the word. An older one says refusals otherwise, and shows the rules about commands made
- * shorter: of these only whether something is refused is compared.
- *
  * DURE_DIFFERENTIAL_SEEDS="1 2 3" chooses the seeds.
  */
 
@@ -52,7 +49,6 @@ class OwnClients {
 describe('users get the replies of redis-server', { skip }, () => {
   let server: RedisServer;
   const clients: Map<string, RedisClient> = new Map();
-  let isExact = false;
 
   const theirs = (name: string, args: readonly string[]): Promise<RespValue> => {
     const client = clients.get(name) ?? new RedisClient(server.port);
@@ -62,8 +58,6 @@ describe('users get the replies of redis-server', { skip }, () => {
 
   before(async () => {
     server = await RedisServer.start();
-    const info = show(await theirs('a', ['INFO', 'server']));
-    isExact = !/redis_version:[1-6]\.|redis_version:7\.[01]\./.test(info);
   });
 
   after(async () => {
@@ -72,22 +66,15 @@ describe('users get the replies of redis-server', { skip }, () => {
   });
 
   /** What is compared of a reply. */
-  const comparable = (reply: RespValue): string => {
-    const text = show(reply).replace(/ script: \w+, on @user_script:\d+\.?/, '');
-    if (isExact) return text;
-    const refusal = /NOPERM|EXECABORT|ACL failure in script|user executing the script|has no permissions to/;
-    if (refusal.test(text)) return 'refused';
-    return text
-      .replace(/, "(skip-)?sanitize-payload"| (skip-)?sanitize-payload/g, '')
-      .replace(/[-+]@all[^")]*/g, 'rules');
-  };
+  const comparable = (reply: RespValue): string =>
+    show(reply).replace(/ script: \w+, on @user_script:\d+\.?/, '');
 
-  /** Commands that both take, with as many arguments: some took fewer once. */
+  /** Commands that both have. */
   const sharedCommands = async (ours: OwnClients): Promise<readonly Command[]> => {
     const own = ours.commands.filter(({ spec }) => spec.refusal === undefined);
     const names = own.map(({ fullName }) => fullName);
     const infos = (await theirs('a', ['COMMAND', 'INFO', ...names])) as (readonly RespValue[] | null)[];
-    return own.filter(({ spec }, at) => infos[at]?.[1] === spec.arity);
+    return own.filter((_, at) => Array.isArray(infos[at]));
   };
 
   it('for each command of a list', async () => {

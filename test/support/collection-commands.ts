@@ -27,9 +27,7 @@ export class CollectionCommands {
   next(): readonly string[] {
     for (;;) {
       const args = this.#any();
-      // Redis 7.2 takes another word after ZRANK, and the server here may be older.
-      const isNewer = /^z(rev)?rank$/i.test(args[0]!) && args.length > 3;
-      if (isOfSlot(args) && !isNewer) return args;
+      if (isOfSlot(args)) return args;
     }
   }
 
@@ -134,9 +132,25 @@ export class CollectionCommands {
     ];
   }
 
-  /** Scores that are exact: older servers print 17 digits of others. */
   readonly #score: Make = () => [
-    this.#prng.pick(['0', '1', '2', '3', '-1', '1.5', '-0.25', '1e3', 'inf', '-inf', '+7', '.5', 'x', '']),
+    this.#prng.pick([
+      '0',
+      '1',
+      '2',
+      '3',
+      '-1',
+      '1.5',
+      '-0.25',
+      '1e3',
+      'inf',
+      '-inf',
+      '+7',
+      '.5',
+      '0.1',
+      '19.99',
+      'x',
+      '',
+    ]),
   ];
 
   readonly #sorted: Make = () => [

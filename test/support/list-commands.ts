@@ -11,7 +11,8 @@ const makers: readonly ((make: ListCommands) => (string | string[])[])[] = [
   (make) => ['lindex', make.key(), make.number()],
   (make) => ['lrange', make.key(), make.number(), make.number()],
   (make) => ['lrange', make.key(), '0', '-1'],
-  (make) => ['lset', make.key(), make.number(), make.element()],
+  // Redis 7.2 truncates this index to 32 bits, and so overwrites an element where it should refuse.
+  (make) => ['lset', make.key(), make.number().replace(/^\d{10,}$/, '2147483647'), make.element()],
   (make) => ['linsert', make.key(), make.one('before', 'AFTER', 'x'), make.element(), make.element()],
   (make) => ['linsert', make.key(), make.one('before', 'AFTER'), make.element(), make.element()],
   (make) => ['lrem', make.key(), make.number(), make.element()],

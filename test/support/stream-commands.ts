@@ -79,11 +79,10 @@ export function streamCommand(prng: Prng, turn: number): string[] {
     ],
     () => ['XINFO', 'GROUPS', key()],
     () => ['XINFO', 'CONSUMERS', key(), group()],
-    // No id that may be below a deleted one: Redis refuses that since 7.2, and the server may be older.
     () => [
       'XSETID',
       key(),
-      `${Math.floor(turn / 20)}-${3 + prng.below(6) * prng.below(5)}`,
+      prng.pick([id(), `${Math.floor(turn / 20)}-${3 + prng.below(6) * prng.below(5)}`]),
       ...maybe('ENTRIESADDED', '50', 'MAXDELETEDID', id()),
     ],
     () => (prng.chance(0.2) ? ['DEL', key()] : ['TYPE', key()]),
@@ -92,18 +91,8 @@ export function streamCommand(prng: Prng, turn: number): string[] {
   return prng.pick(forms)();
 }
 
-/**
- * Fields that tell times, or how Redis keeps a stream. Since 7.2, and so here, who asked and got nothing is a consumer too: the
- * server may be older.
- */
-const untold = new Set([
-  '"consumers"',
-  '"idle"',
-  '"inactive"',
-  '"radix-tree-keys"',
-  '"radix-tree-nodes"',
-  '"seen-time"',
-]);
+/** Fields that tell times, or how Redis keeps a stream. */
+const untold = new Set(['"idle"', '"inactive"', '"radix-tree-keys"', '"radix-tree-nodes"', '"seen-time"']);
 
 function withoutTimes(reply: RespValue): RespValue {
   // RESP2 has two ways to say nothing, which clients take for one.
@@ -119,9 +108,6 @@ function withoutTimes(reply: RespValue): RespValue {
 }
 
 export function comparableOfStream(args: readonly string[], reply: RespValue): string {
-  if (/CONSUMER$/.test(args[1]!) && typeof reply === 'number') return 'a number';
-  if (args[1] === 'CONSUMERS' && Array.isArray(reply))
-    return show(reply.map(withoutTimes).filter((consumer) => !/"pending",? ?:? 0/.test(show(consumer))));
   // Idle times.
   if (args[0] === 'XPENDING' && args.length > 3 && Array.isArray(reply)) {
     return show(reply.map((item) => (item as readonly RespValue[]).filter((_, at) => at !== 2)));
