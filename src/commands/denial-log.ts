@@ -12,7 +12,7 @@ export type DenialContext = 'toplevel' | 'multi' | 'lua';
 export interface Refusal extends Denial {
   readonly context: DenialContext;
   readonly user: ByteString;
-  /** A line of CLIENT LIST; empty where another node asked. */
+  /** A line of CLIENT LIST. Clients parse it, so it is never empty. */
   readonly client: ByteString;
 }
 

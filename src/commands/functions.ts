@@ -111,7 +111,8 @@ function change(
 function load(call: Call): void {
   const { args } = call;
   for (const option of args.slice(2, -1)) {
-    if (!isWord(option, 'REPLACE')) refuse(errorReply(`ERR Unknown option given: ${byteString(option)}`));
+    if (!isWord(option, 'REPLACE'))
+      refuse(ErrorReply.ofLine(`ERR Unknown option given: ${byteString(option)}`));
   }
   const { all } = librariesOf(call);
   const library = readLibrary(call, args.at(-1)!, args.length > 3 ? new Map() : all);
@@ -146,7 +147,7 @@ function list(call: Call): void {
     else if (pattern === undefined && isWord(args[at]!, 'LIBRARYNAME')) {
       if (++at === args.length) refuse(errorNoPattern);
       pattern = call.text(at);
-    } else refuse(errorReply(`ERR Unknown argument ${call.text(at)}`));
+    } else refuse(ErrorReply.ofLine(`ERR Unknown argument ${call.text(at)}`));
   }
   const wanted = pattern?.toLowerCase();
   const found = [...librariesOf(call).all.values()].filter(

@@ -8,6 +8,7 @@
 import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../base/bytes.ts';
 import { type LibraryFunction, SCRIPT_FLAGS, type Script, type ScriptEngine } from '../ports/scripts.ts';
 import { splitInline } from '../resp/inline.ts';
+import { ErrorReply } from '../resp/value.ts';
 import { refuse } from './arguments.ts';
 import { errorReply } from './replies.ts';
 
@@ -134,7 +135,7 @@ export function libraryNameOf(source: Uint8Array): ByteString {
   const engine = first.slice(2);
   let name: string | undefined;
   for (const option of options) {
-    if (!/^name=/i.test(option)) refuse(errorReply(`ERR Invalid metadata value given: ${option}`));
+    if (!/^name=/i.test(option)) refuse(ErrorReply.ofLine(`ERR Invalid metadata value given: ${option}`));
     if (name !== undefined) {
       refuse(errorReply('ERR Invalid metadata value, name argument was given multiple times'));
     }
@@ -142,6 +143,6 @@ export function libraryNameOf(source: Uint8Array): ByteString {
   }
   if (name === undefined) refuse(errorReply('ERR Library name was not given'));
   if (!/^\w+$/.test(name)) refuse(errorReply(wrongName));
-  if (engine.toLowerCase() !== 'lua') refuse(errorReply(`ERR Engine '${engine}' not found`));
+  if (engine.toLowerCase() !== 'lua') refuse(ErrorReply.ofLine(`ERR Engine '${engine}' not found`));
   return name;
 }

@@ -23,7 +23,14 @@ import { databasePrefix } from '../ring/databases.ts';
 import { isSameChange } from '../rows/context.ts';
 import { Account, OWNER } from '../users/account.ts';
 import { Rights } from '../users/rights.ts';
-import { Call, type CallRunner, type Command, type CommandContext, findSubcommand } from './command.ts';
+import {
+  Call,
+  type CallRunner,
+  type Command,
+  type CommandContext,
+  findSubcommand,
+  type Handler,
+} from './command.ts';
 import { CommandTable } from './command-table.ts';
 import { DenialLog } from './denial-log.ts';
 import type { ServerFacts } from './facts.ts';
@@ -33,10 +40,12 @@ import { HYPERLOGLOG, HYPERLOGLOG_PROGRAM } from './hyperloglogs.ts';
 import { storedKeysOf } from './keys-of.ts';
 import { LibraryBook } from './libraries.ts';
 import { type Published, valueOfPublished } from './outbox.ts';
-import { refusalInScript } from './permission.ts';
-import { CommandError, replyOfError } from './replies.ts';
+import { isPermittedInScript, refusalInScript } from './permission.ts';
+import { CommandError, errorReply, replyOfError } from './replies.ts';
+import { type CallerRights, NO_CLIENT } from './script-caller.ts';
 import { decodeScript, encodeScriptResult, SCRIPT_PROGRAM } from './script-codec.ts';
 import { runScript } from './script-program.ts';
+import { needsServer } from './script-server.ts';
 import type { ScriptsContext } from './scripts-context.ts';
 import { Session } from './session.ts';
 import { STORE_LIST, STORE_LIST_PROGRAM } from './sort.ts';
@@ -92,10 +101,20 @@ const link = {
   overfull: false,
 };
 const noBytes = { inputBytesQueued: 0, outputBytesQueued: 0, inputBytes: 0, outputBytes: 0 };
-const session = new Session(
-  { id: 0, address: '', localAddress: '', createdAt: 0, authenticated: true },
-  { ...link, ...noBytes },
-);
+const noLink = { ...link, ...noBytes };
+/** Shared by all commands that need nothing of the caller's connection. */
+const sharedSession = new Session({ ...NO_CLIENT, authenticated: true }, noLink);
+
+/** A stand-in for the connection of a restricted user, so that ACL LOG can name it. */
+function sessionOf(rights: CallerRights, database: number): Session {
+  const { client } = rights;
+  const { id, address, localAddress, createdAt } = client;
+  const session = new Session({ id, address, localAddress, createdAt, authenticated: true }, noLink);
+  session.name = client.name;
+  session.account = accountOf(rights);
+  session.database = database;
+  return session;
+}
 
 function commandOf(args: readonly Uint8Array[]): Command {
   const named = table.find(args[0]!);
@@ -115,14 +134,17 @@ interface Workplace {
   readonly protocol: 2 | 3;
   /** For whom. */
   readonly account: Account;
+  /** Set where a command may be a script of a restricted user. */
+  readonly session?: Session | undefined;
 }
 
 /** Carries out one command, and gives its reply. */
 function perform(
-  { context, data, database, protocol, account }: Workplace,
+  { context, data, database, protocol, account, session = sharedSession }: Workplace,
   command: Command,
   args: readonly Uint8Array[],
   keys = storedKeysOf(command, args, database),
+  handler: Handler = command.handler!,
 ): RespValue {
   let reply: RespValue | undefined;
   const finish = (call: Call, value: RespValue | undefined): void => {
@@ -135,7 +157,7 @@ function perform(
   session.account = account;
   const call = new Call(runner, session, command, args, keys, undefined, () => {});
   try {
-    command.handler!(call);
+    handler(call);
   } catch (error) {
     // What ends the whole program, whatever the command made of it.
     if (data instanceof ViewData && data.failure !== undefined) throw data.failure;
@@ -151,13 +173,18 @@ function perform(
 let known: { readonly rights: Uint8Array; readonly account: Account } | undefined;
 
 /** A user as another node tells of it. */
-function accountOf(rights: Uint8Array | undefined): Account {
-  if (rights === undefined) return OWNER;
+function accountOf(caller: CallerRights | undefined): Account {
+  if (caller === undefined) return OWNER;
+  const rights = caller.rules;
   if (known === undefined || !equalBytes(known.rights, rights)) {
     known = { rights: rights.slice(), account: Account.of(Rights.decode(rights, table)) };
   }
   return known.account;
 }
+
+const errorNoServer = errorReply(
+  'ERR this command is not available to scripts on a node that serves no clients',
+);
 
 /** Scripts as commands need them. What they do with their keys is done by the same handlers. */
 export function scriptsContext(engine: ScriptEngine<RespValue>, random: Random): ScriptsContext {
@@ -169,13 +196,23 @@ export function scriptsContext(engine: ScriptEngine<RespValue>, random: Random):
     run(data, run) {
       const account = accountOf(run.rights);
       const workplace: Workplace = { context, data, database: run.database, protocol: 2, account };
-      return runScript(
-        engine,
-        table,
-        run,
-        (command, args, keys) => perform(workplace, command, args, keys),
-        (args) => refusalInScript(context, account, args, data.wall()),
-      );
+      const session = (): Session => {
+        const own = sessionOf(run.rights!, run.database);
+        own.lastCommand = run.name === '' ? 'eval' : 'fcall';
+        return own;
+      };
+      return runScript(engine, table, run, {
+        perform: (command, args, keys) => perform(workplace, command, args, keys),
+        performKeyless(command, args, handler) {
+          if (!needsServer(command)) return perform(workplace, command, args, [], handler);
+          if (scripts.server === undefined) return errorNoServer;
+          const { node, facts, statistics, users } = scripts.server;
+          const own = { node, facts, statistics, users, table, scripts, outbox: [] };
+          return perform({ ...workplace, context: own }, command, args, [], handler);
+        },
+        refusalOf: (args) => refusalInScript(context, account, args, data.wall(), session),
+        permits: (command, args) => isPermittedInScript(table, account, command, args),
+      });
     },
   };
   // Scripts run no scripts.
@@ -221,7 +258,10 @@ function transactionProgram(scripts: ScriptsContext, script: Program): Program {
       run(view): UpdateReply {
         if (!watched.every((key) => isUnchanged(view, key))) return null;
         const data = new ViewData(view, UPDATES, programs, eventClasses, outbox);
-        const workplace = { context, data, database, protocol, account: accountOf(rights) };
+        const hasScript =
+          rights !== undefined && steps.some(({ command }) => command.spec.group === 'scripting');
+        const session = hasScript ? sessionOf(rights, database) : undefined;
+        const workplace = { context, data, database, protocol, account: accountOf(rights), session };
         outbox.length = 0;
         const replies = new ReplyList(repliesBytesMax);
         for (const { command, own, keys } of steps) replies.add(perform(workplace, command, own, keys));

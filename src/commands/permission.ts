@@ -11,9 +11,16 @@ import { ErrorReply } from '../resp/value.ts';
 import type { Account } from '../users/account.ts';
 import { type Asked, type Denial, type Rights, replyOfDenial, wordsOfDenial } from '../users/rights.ts';
 import { describeSession } from './client.ts';
-import { type Call, type CommandContext, type CommandLookup, findSubcommand } from './command.ts';
+import {
+  type Call,
+  type Command,
+  type CommandContext,
+  type CommandLookup,
+  findSubcommand,
+} from './command.ts';
 import type { DenialContext } from './denial-log.ts';
 import { keysOf } from './keys-of.ts';
+import type { Session } from './session.ts';
 import type { Step } from './transact.ts';
 
 const noBytes = new Uint8Array(0);
@@ -119,17 +126,36 @@ export function refusalInTransaction(exec: Call, args: readonly Uint8Array[]): E
   );
 }
 
-/** The same for a command that a script calls, maybe for the user of another node. */
+/** The same for a command that a script calls. @param session gives a stand-in for the caller's connection, which may be at another node */
 export function refusalInScript(
   { table, scripts }: Pick<CommandContext, 'table' | 'scripts'>,
   { name, rights }: Account,
   args: readonly Uint8Array[],
   wall: number,
+  session: () => Session,
 ): ErrorReply | undefined {
   const denial = rights === undefined ? undefined : firstDenial(rights, askedBy(table, args));
   if (denial === undefined) return undefined;
-  scripts.denials.note({ ...denial, context: 'lua', user: name, client: '' }, wall);
+  scripts.denials.note(
+    { ...denial, context: 'lua', user: name, client: describeSession(session(), wall, 0) },
+    wall,
+  );
   return new ErrorReply('ERR', `ACL failure in script: ${wordsOfDenial(denial, name)}`);
+}
+
+/** For `redis.acl_check_cmd`, which logs nothing and accepts a call with too few arguments: only the keys that it has are checked. */
+export function isPermittedInScript(
+  table: CommandLookup,
+  { rights }: Account,
+  command: Command,
+  args: readonly Uint8Array[],
+): boolean {
+  if (rights === undefined) return true;
+  const { arity, keys } = command.spec;
+  if (args.length >= Math.abs(arity)) return firstDenial(rights, askedBy(table, args)) === undefined;
+  const padded = [...args, ...Array.from({ length: Math.abs(arity) - args.length }, () => noBytes)];
+  const givenKeys = keys === undefined ? [] : keysOf(command, padded).filter((key) => key !== '');
+  return rights.denialOf({ command, args, keys: givenKeys }) === undefined;
 }
 
 /** Whether a call may read keys that it does not name. */

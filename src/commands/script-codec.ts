@@ -11,6 +11,7 @@ import type { Script } from '../ports/scripts.ts';
 import type { RespValue } from '../resp/value.ts';
 import { DATABASE_COUNT } from '../ring/databases.ts';
 import { type Published, publishedOf, valueOfPublished } from './outbox.ts';
+import { type CallerRights, readCallerRights, writeCallerRights } from './script-caller.ts';
 import { decodeReplies, encodeReplies } from './transaction-codec.ts';
 
 /** The name of the program. */
@@ -33,8 +34,8 @@ export interface ScriptRun {
   readonly seed: number;
   /** A key that it is known to use though it names none, as it is stored; else empty. */
   readonly keyFound: ByteString;
-  /** What its user may do (`Rights.encode`); left out for everything. */
-  readonly rights?: Uint8Array | undefined;
+  /** What its user may do; left out for everything. */
+  readonly rights?: CallerRights | undefined;
 }
 
 export function encodeScript(run: ScriptRun): Uint8Array[] {
@@ -48,7 +49,7 @@ export function encodeScript(run: ScriptRun): Uint8Array[] {
   head.text(keyFound);
   head.text(name);
   head.u16(eventClasses);
-  if (rights !== undefined) head.blob(rights);
+  if (rights !== undefined) writeCallerRights(head, rights);
   return [head.view(), script.source, ...keys.map(bytesOf), ...args];
 }
 
@@ -63,7 +64,7 @@ export function decodeScript(given: readonly Uint8Array[]): ScriptRun {
   const keyFound = head.text();
   const name = head.text();
   const eventClasses = head.u16();
-  const rights = head.remaining > 0 ? head.blob() : undefined;
+  const rights = readCallerRights(head);
   const source = given[1];
   if (source === undefined || given.length < keyCount + 2 || database >= DATABASE_COUNT) {
     throw new CodedError('protocol', 'fail', 'a script that makes no sense; nothing was written');

@@ -9,21 +9,24 @@ import type { ScriptEngine, ScriptHost } from '../ports/scripts.ts';
 import { type ErrorReply, OK, type RespValue } from '../resp/value.ts';
 import { databasePrefix } from '../ring/databases.ts';
 import { slotOf } from '../ring/slots.ts';
-import { type Command, type CommandLookup, findSubcommand } from './command.ts';
+import { type Command, type CommandLookup, findSubcommand, type Handler } from './command.ts';
 import { databaseNamed, storedKeysOf } from './keys-of.ts';
 import type { Published } from './outbox.ts';
 import { ERROR_DB_INDEX, errorReply } from './replies.ts';
 import type { ScriptResult, ScriptRun } from './script-codec.ts';
+import { keylessHandlerOf } from './script-server.ts';
 
-/** Carries out a command that may be carried out. */
-export type Perform = (
-  command: Command,
-  args: readonly Uint8Array[],
-  keys: readonly ByteString[],
-) => RespValue;
-
-/** Why its user may not give a command. */
-export type RefusalOf = (args: readonly Uint8Array[]) => ErrorReply | undefined;
+/** Checks and executes the commands of a script, for its user. */
+export interface ScriptCommands {
+  /** Executes a command on keys that passed all checks. */
+  perform(command: Command, args: readonly Uint8Array[], keys: readonly ByteString[]): RespValue;
+  /** The same for a command without keys, with the handler that it has in scripts. */
+  performKeyless(command: Command, args: readonly Uint8Array[], handler: Handler): RespValue;
+  /** Why the user may not run a command. The refusal goes into ACL LOG. */
+  refusalOf(args: readonly Uint8Array[]): ErrorReply | undefined;
+  /** Whether the user may run a command. Nothing is logged. */
+  permits(command: Command, args: readonly Uint8Array[]): boolean;
+}
 
 const errorUnknown = errorReply('ERR Unknown Redis command called from script');
 const errorArity = errorReply('ERR Wrong number of args calling Redis command from script');
@@ -37,27 +40,22 @@ export const ERROR_SCRIPT_SLOT: ErrorReply = errorReply(
 /** A script calls so many commands at most to find out which keys it needs. */
 const callsWithoutKeysMax = 1000;
 
-/** Commands without keys that a script may call. */
-const keyless: ReadonlySet<string> = new Set(['ping', 'echo', 'time']);
-
 class CommandHost implements ScriptHost<RespValue> {
   readonly #table: CommandLookup;
   readonly #database: number;
   readonly #isReadOnly: boolean;
-  readonly #perform: Perform;
+  readonly #commands: ScriptCommands;
   /** Set from when the script needed a key that is not there yet: the run is for finding out which others it needs. */
   unknown: KeyUnknown | undefined = undefined;
   #callsLeft = callsWithoutKeysMax;
   #slot: number | undefined;
-  readonly #refusalOf: RefusalOf;
   readonly published: Published[] = [];
 
-  constructor(table: CommandLookup, run: ScriptRun, perform: Perform, refusalOf: RefusalOf) {
-    this.#refusalOf = refusalOf;
+  constructor(table: CommandLookup, run: ScriptRun, commands: ScriptCommands) {
     this.#table = table;
     this.#database = run.database;
     this.#isReadOnly = run.isReadOnly;
-    this.#perform = perform;
+    this.#commands = commands;
     const [key] = run.keys;
     this.#slot = key === undefined ? undefined : slotOf(databasePrefix(run.database) + key);
   }
@@ -68,8 +66,9 @@ class CommandHost implements ScriptHost<RespValue> {
     return findSubcommand(named, args[1]!);
   }
 
-  knows(args: readonly Uint8Array[]): boolean {
-    return this.#find(args) !== undefined;
+  permits(args: readonly Uint8Array[]): boolean | undefined {
+    const command = this.#find(args);
+    return command === undefined ? undefined : this.#commands.permits(command, args);
   }
 
   call(args: readonly Uint8Array[]): RespValue {
@@ -79,13 +78,12 @@ class CommandHost implements ScriptHost<RespValue> {
     const { arity, keys } = spec;
     if (arity < 0 ? args.length < -arity : args.length !== arity) return errorArity;
     if (flags.has('noscript')) return errorNotAllowed;
-    const refusal = this.#refusalOf(args);
+    const refusal = this.#commands.refusalOf(args);
     if (refusal !== undefined) return refusal;
     if (this.#isReadOnly && flags.has('write')) return errorReadOnly;
     if (fullName === 'select') return this.#select(args[1]!);
     if (fullName === 'publish' || fullName === 'spublish') return this.#publish(fullName, args);
-    if (keys === undefined)
-      return keyless.has(fullName) ? this.#carryOut(command, args, []) : refusalOf(command);
+    if (keys === undefined) return this.#callKeyless(command, args);
     const stored = storedKeysOf(command, args, this.#database);
     for (const key of stored) {
       const slot = slotOf(key);
@@ -95,10 +93,21 @@ class CommandHost implements ScriptHost<RespValue> {
     return this.#carryOut(command, args, stored);
   }
 
-  #carryOut(command: Command, args: readonly Uint8Array[], keys: readonly ByteString[]): RespValue {
+  #callKeyless(command: Command, args: readonly Uint8Array[]): RespValue {
+    const handler = keylessHandlerOf(command);
+    if (handler === undefined) return refusalOf(command);
+    this.#countCall();
+    return this.#commands.performKeyless(command, args, handler);
+  }
+
+  #countCall(): void {
     if (this.unknown !== undefined && --this.#callsLeft < 0) throw this.unknown;
+  }
+
+  #carryOut(command: Command, args: readonly Uint8Array[], keys: readonly ByteString[]): RespValue {
+    this.#countCall();
     try {
-      return this.#perform(command, args, keys);
+      return this.#commands.perform(command, args, keys);
     } catch (error) {
       if (!(error instanceof KeyUnknown)) throw error;
       this.unknown = error;
@@ -123,26 +132,26 @@ class CommandHost implements ScriptHost<RespValue> {
 }
 
 function refusalOf({ fullName, takesPolicy }: Command): ErrorReply {
-  if (!takesPolicy) return errorNotAllowed;
-  const name = fullName.toUpperCase();
+  const name = fullName.toUpperCase().replace('|', ' ');
+  if (!takesPolicy)
+    return errorReply(`ERR ${name} is not allowed from script; send it as a command of its own`);
   return errorReply(
     `ERR ${name} is not allowed from script: it concerns all keys, and a script those of one slot`,
   );
 }
 
 /**
- * Runs a script, with its commands carried out by `perform`.
+ * Runs a script, with its commands executed by `commands`.
  * @throws KeyUnknown where a command was on a key of which nothing was heard yet, and found nothing
  */
 export function runScript(
   engine: ScriptEngine<RespValue>,
   table: CommandLookup,
   run: ScriptRun,
-  perform: Perform,
-  refusalOf: RefusalOf,
+  commands: ScriptCommands,
 ): ScriptResult {
   const { script, keys, args, seed, name } = run;
-  const host = new CommandHost(table, run, perform, refusalOf);
+  const host = new CommandHost(table, run, commands);
   let reply: RespValue;
   try {
     reply = engine.run(script, keys, args, seed, host, name === '' ? undefined : name);

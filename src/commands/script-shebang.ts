@@ -9,6 +9,7 @@
 import { byteString } from '../base/bytes.ts';
 import { SCRIPT_FLAGS } from '../ports/scripts.ts';
 import { splitInline } from '../resp/inline.ts';
+import { ErrorReply } from '../resp/value.ts';
 import { refuse } from './arguments.ts';
 import { errorReply } from './replies.ts';
 
@@ -29,14 +30,15 @@ export function shebangOf(source: Uint8Array): Shebang | undefined {
   const words = splitInline(source, 0, end);
   if (words === undefined) refuse(errorReply('ERR Invalid engine in script shebang'));
   const [name, ...options] = words.map((word) => byteString(word));
-  if (name !== engine) refuse(errorReply(`ERR Unexpected engine in script shebang: ${name}`));
+  if (name !== engine) refuse(ErrorReply.ofLine(`ERR Unexpected engine in script shebang: ${name}`));
   return { body: source.subarray(end), options };
 }
 
 /** Whether `flags=…` of a script says that it writes nothing. @throws CommandError for a flag that is not known */
 export function isWithoutWrites(flags: readonly string[]): boolean {
   for (const flag of flags) {
-    if (!SCRIPT_FLAGS.includes(flag)) refuse(errorReply(`ERR Unexpected flag in script shebang: ${flag}`));
+    if (!SCRIPT_FLAGS.includes(flag))
+      refuse(ErrorReply.ofLine(`ERR Unexpected flag in script shebang: ${flag}`));
   }
   return flags.includes('no-writes');
 }
@@ -48,7 +50,7 @@ export function readScript(source: Uint8Array): { readonly body: Uint8Array; rea
   const { body, options } = shebang;
   let isReadOnly = false;
   for (const option of options) {
-    if (!option.startsWith('flags=')) refuse(errorReply(`ERR Unknown lua shebang option: ${option}`));
+    if (!option.startsWith('flags=')) refuse(ErrorReply.ofLine(`ERR Unknown lua shebang option: ${option}`));
     const flags = option.slice(6).split(',');
     if (isWithoutWrites(flags.filter((flag) => flag !== ''))) isReadOnly = true;
   }

@@ -2,18 +2,31 @@
  * What commands need for scripts. `operations.ts` makes it, once for a node: its doors and its programs share it.
  */
 
-import type { KeysApi } from '../node/api/api.ts';
+import type { KeysApi, NodeApi } from '../node/api/api.ts';
 import type { ScriptEngine } from '../ports/scripts.ts';
 import type { RespValue } from '../resp/value.ts';
 import type { DenialLog } from './denial-log.ts';
+import type { ServerFacts } from './facts.ts';
 import type { LibraryBook } from './libraries.ts';
 import type { ScriptResult, ScriptRun } from './script-codec.ts';
+import type { Statistics } from './statistics.ts';
+import type { UserBook } from './user-book.ts';
+
+/** The state that INFO and similar commands report. */
+export interface ServerState {
+  readonly node: NodeApi;
+  readonly facts: ServerFacts;
+  readonly statistics: Statistics;
+  readonly users: UserBook;
+}
 
 export interface ScriptsContext {
   readonly engine: ScriptEngine<RespValue>;
   readonly libraries: LibraryBook;
   /** What users were refused here, in scripts and elsewhere. */
   readonly denials: DenialLog;
+  /** Set by the dispatcher, which is created after the node. Without it scripts cannot ask about the server. */
+  server?: ServerState;
   /** 32 bits by chance, for `math.random`. */
   seed(): number;
   /** Runs a script here, on these keys. */

@@ -19,6 +19,7 @@ import { publishAll } from './outbox.ts';
 import { type QueuedCommand, TRANSACTION_BYTES_MAX } from './queued-commands.ts';
 import { CommandError, errorReply } from './replies.ts';
 import { gather } from './requests.ts';
+import type { CallerRights } from './script-caller.ts';
 import {
   decodeScriptResult,
   encodeScript,
@@ -70,8 +71,9 @@ function run(call: Call, { sha, source }: Script, mayWrite: boolean): void {
 }
 
 /** Whatever node runs it, a script may do what its user may. */
-export function rightsOf({ account }: Session): Uint8Array | undefined {
-  return account.rights?.encode();
+export function rightsOf(session: Session): CallerRights | undefined {
+  const { rights } = session.account;
+  return rights === undefined ? undefined : { rules: rights.encode(), client: session };
 }
 
 /** Runs a script where its keys are, and answers the call. `args` of the call are: name, script, numkeys, keys, arguments. */

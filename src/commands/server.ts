@@ -54,6 +54,13 @@ function replicasReached(call: Call): number {
   return Math.max(0, Math.min(call.node.replicas, live) - 1);
 }
 
+/** The timeout argument of WAIT, in milliseconds. @throws CommandError */
+export function waitTimeoutOf(timeout: Uint8Array): number {
+  const timeoutMs = clampedIntegerOf(timeout, errorTimeout);
+  if (timeoutMs < 0) refuse(errorTimeoutNegative);
+  return timeoutMs;
+}
+
 /**
  * Waits until so many replicas, beside the coordinator, made the writes of this connection durable: the least over its writes. It ends too
  * with the timeout (0: none), and when no more acknowledgements can come.
@@ -65,8 +72,7 @@ function waitFor(
   timeout: Uint8Array,
   render: (reached: number) => RespValue,
 ): void {
-  const timeoutMs = clampedIntegerOf(timeout, errorTimeout);
-  if (timeoutMs < 0) refuse(errorTimeoutNegative);
+  const timeoutMs = waitTimeoutOf(timeout);
   const { session, node } = call;
   const deadline = timeoutMs === 0 ? Infinity : node.monotonic() + timeoutMs;
   const answer = (): boolean => {

@@ -5,7 +5,7 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../base/bytes.ts';
-import { MapReply, NULL_ARRAY, OK, type RespValue } from '../resp/value.ts';
+import { ErrorReply, MapReply, NULL_ARRAY, OK, type RespValue } from '../resp/value.ts';
 import type { Collection } from '../rows/collection.ts';
 import { KIND_STREAM } from '../rows/names.ts';
 import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from './arguments.ts';
@@ -50,8 +50,12 @@ const seenEveryMs = 1000;
 function noGroup(group: Uint8Array, key: Uint8Array, where = ''): never {
   const [groupText, keyText] = [byteString(group), byteString(key)];
   if (where === 'XGROUP')
-    return refuse(errorReply(`NOGROUP No such consumer group '${groupText}' for key name '${keyText}'`));
-  return refuse(errorReply(`NOGROUP No such key '${keyText}' or consumer group '${groupText}'${where}`));
+    return refuse(
+      ErrorReply.ofLine(`NOGROUP No such consumer group '${groupText}' for key name '${keyText}'`),
+    );
+  return refuse(
+    ErrorReply.ofLine(`NOGROUP No such key '${keyText}' or consumer group '${groupText}'${where}`),
+  );
 }
 
 function subcommandError(call: Call): never {
@@ -308,7 +312,7 @@ function claimOptionsOf(args: readonly Uint8Array[], from: number, wall: number)
     } else if (isWord(arg, 'LASTID') && value !== undefined) {
       options.lastId = strictIdOf(value);
       at++;
-    } else refuse(errorReply(`ERR Unrecognized XCLAIM option '${byteString(arg)}'`));
+    } else refuse(ErrorReply.ofLine(`ERR Unrecognized XCLAIM option '${byteString(arg)}'`));
   }
   // Nobody was given anything in the future, or before there were clocks.
   if (options.deliveredAt < 0 || options.deliveredAt > wall) options.deliveredAt = wall;

@@ -13,6 +13,7 @@ import { encodeReply, writeArrayHeader } from '../resp/encoder.ts';
 import { REPLY_LIMITS_DEFAULT, ReplyParser } from '../resp/reply-parser.ts';
 import { NULL_ARRAY, type RespValue, SimpleString } from '../resp/value.ts';
 import { DATABASE_COUNT } from '../ring/databases.ts';
+import { type CallerRights, readCallerRights, writeCallerRights } from './script-caller.ts';
 
 /** The name of the program. */
 export const EXEC_PROGRAM = 'exec';
@@ -35,7 +36,7 @@ export interface SlotTransaction {
   /** See `KeysApi`. */
   readonly eventClasses: number;
   /** See `ScriptRun`: for scripts in it. */
-  readonly rights?: Uint8Array | undefined;
+  readonly rights?: CallerRights | undefined;
   /** The name of each command and its arguments. */
   readonly commands: readonly (readonly Uint8Array[])[];
 }
@@ -70,7 +71,7 @@ function headOf({ database, watched, protocol = 2, eventClasses, rights }: SlotT
   if (hasMore) {
     writer.u8(protocol);
     writer.u16(eventClasses);
-    if (rights !== undefined) writer.blob(rights);
+    if (rights !== undefined) writeCallerRights(writer, rights);
   }
   return writer.view();
 }
@@ -106,7 +107,7 @@ export function decodeTransaction(args: readonly Uint8Array[]): SlotTransaction 
   }
   const protocol = reader.remaining > 0 && reader.u8() === 3 ? 3 : 2;
   const eventClasses = reader.remaining > 0 ? reader.u16() : 0;
-  const rights = reader.remaining > 0 ? reader.blob() : undefined;
+  const rights = readCallerRights(reader);
   const lengths = new ByteReader(counts);
   const commands: (readonly Uint8Array[])[] = [];
   let at = 2;

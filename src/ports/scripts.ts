@@ -1,8 +1,8 @@
 /**
  * Scripts: programs in Lua that clients send.
  *
- * The same script with the same arguments, on the same answers to its commands, does the same each time: there is no
- * clock in it, and chance is among the arguments. `Reply` is what commands answer (`RespValue`).
+ * The same script with the same arguments, on the same answers to its commands, does the same each time, unless it
+ * reads `os.clock`: the seed of `math.random` is among the arguments. `Reply` is what commands answer (`RespValue`).
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -45,8 +45,8 @@ export const SCRIPT_LIMITS_DEFAULT: ScriptLimits = { timeMs: 50, memoryBytes: 64
 export interface ScriptHost<Reply> {
   /** Carries out a command, with its name as the first argument. */
   call(args: readonly Uint8Array[]): Reply;
-  /** Whether there is a command of that name that takes so many arguments. */
-  knows(args: readonly Uint8Array[]): boolean;
+  /** Whether the user of the script may run a command; undefined if there is no such command. */
+  permits(args: readonly Uint8Array[]): boolean | undefined;
 }
 
 export interface ScriptEngine<Reply> {

@@ -210,7 +210,7 @@ function writeBigint(writer: ByteWriter, value: bigint, protocol: Protocol): voi
 
 /** Appends an error reply. */
 export function writeError(writer: ByteWriter, error: ErrorReply): void {
-  writer.raw(utf8Bytes(`-${error.text}\r\n`));
+  writer.rawText(`-${error.line}\r\n`);
 }
 
 /** Appends the head of an array: its `count` items must follow. */

@@ -11,7 +11,7 @@
  * sends, are errors.
  */
 
-import { byteString, utf8Text } from '../base/bytes.ts';
+import { byteString } from '../base/bytes.ts';
 import { BULK_BROKEN, ByteFeed, LINE_PARTIAL, LINE_TOO_LONG } from './feed.ts';
 import { parseDouble, parseInteger } from './number.ts';
 import { ProtocolError } from './protocol-error.ts';
@@ -153,7 +153,7 @@ export class ReplyParser {
     switch (type) {
       case '+':
         if (lineEnd - start === 2 && lineBytes[start] === 0x4f && lineBytes[start + 1] === 0x4b) return OK;
-        return new SimpleString(utf8Text(lineBytes.subarray(start, lineEnd)));
+        return new SimpleString(lineBytes.subarray(start, lineEnd));
       case '-':
         return errorOf(lineBytes.subarray(start, lineEnd));
       case ':':
@@ -238,7 +238,5 @@ function closed(aggregate: Aggregate): RespValue {
 }
 
 function errorOf(bytes: Uint8Array): ErrorReply {
-  const text = utf8Text(bytes);
-  const space = text.indexOf(' ');
-  return space < 0 ? new ErrorReply(text, '') : new ErrorReply(text.slice(0, space), text.slice(space + 1));
+  return ErrorReply.ofLine(byteString(bytes));
 }

@@ -28,7 +28,7 @@
  * `ByteString` key goes out by way of `bytesOf`.
  */
 
-import { bytesOf, utf8Bytes } from '../base/bytes.ts';
+import { type ByteString, byteString, bytesOf, utf8Bytes, utf8Text } from '../base/bytes.ts';
 
 /** Anything a command can answer. See the table at the top of the file. */
 export type RespValue =
@@ -57,10 +57,11 @@ export class SimpleString {
   /** `+text` and CR LF. */
   readonly encoded: Uint8Array;
 
-  /** @param text CR and LF become spaces. */
-  constructor(text: string) {
-    this.text = oneLine(text);
-    this.encoded = utf8Bytes(`+${this.text}\r\n`);
+  /** @param text CR and LF become spaces. Bytes are sent as they are, valid UTF-8 or not: a script may return any. */
+  constructor(text: string | Uint8Array) {
+    const isText = typeof text === 'string';
+    this.text = oneLine(isText ? text : utf8Text(text));
+    this.encoded = isText ? utf8Bytes(`+${this.text}\r\n`) : bytesOf(`+${oneLine(byteString(text))}\r\n`);
   }
 }
 
@@ -69,6 +70,8 @@ export class ErrorReply {
   readonly kind = 'error';
   readonly code: string;
   readonly message: string;
+  /** Set by `ofLine`, where `text` may have lost bytes that are not UTF-8. */
+  #line: ByteString | undefined = undefined;
 
   /**
    * @param code one word, such as `ERR` or `WRONGTYPE`.
@@ -79,7 +82,22 @@ export class ErrorReply {
     this.message = oneLine(message);
   }
 
-  /** Code and message in one line, as sent. */
+  /** An error from the bytes of its line, which are sent as they are: a script may return any. */
+  static ofLine(line: ByteString): ErrorReply {
+    const text = utf8Text(bytesOf(line));
+    const space = text.indexOf(' ');
+    const error =
+      space < 0 ? new ErrorReply(text, '') : new ErrorReply(text.slice(0, space), text.slice(space + 1));
+    error.#line = oneLine(line);
+    return error;
+  }
+
+  /** The bytes that are sent, without `-` and CR LF. */
+  get line(): ByteString {
+    return this.#line ?? byteString(utf8Bytes(this.text));
+  }
+
+  /** Code and message in one line. */
   get text(): string {
     return this.message === '' ? this.code : `${this.code} ${this.message}`;
   }

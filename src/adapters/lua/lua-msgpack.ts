@@ -207,8 +207,6 @@ class Unpacker {
         return view.getUint16(this.#take(2));
       case 0xce:
         return view.getUint32(this.#take(4));
-      case 0xcf:
-        return Number(view.getBigUint64(this.#take(8)));
       case 0xd0:
         return view.getInt8(this.#take(1));
       case 0xd1:
@@ -216,6 +214,7 @@ class Unpacker {
       case 0xd2:
         return view.getInt32(this.#take(4));
       default:
+        // Redis reads uint64 (0xcf) as signed too.
         return Number(view.getBigInt64(this.#take(8)));
     }
   }

@@ -1,5 +1,5 @@
 /**
- * The table `redis` of a script: its way to commands, and what Redis puts beside them.
+ * The table `redis` of a script, which Valkey calls `server`: its way to commands, and what Redis puts beside them.
  *
  * https://redis.io/docs/latest/develop/interact/programmability/lua-api/
  */
@@ -8,6 +8,7 @@ import crypto from 'node:crypto';
 import { type ByteString, bytesOf, utf8Text } from '../../base/bytes.ts';
 import type { Log } from '../../ports/log.ts';
 import type { ScriptHost } from '../../ports/scripts.ts';
+import { formatDouble } from '../../resp/number.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { NUMBER, STRING } from './lua-exports.ts';
 import type { LuaFunction, LuaState } from './lua-state.ts';
@@ -88,12 +89,18 @@ export class LuaRedis {
   /** Puts numbers, and the version, into the table on top of the stack. */
   #setConstants(version: string, numbers: readonly [string, number][]): void {
     const { api, main } = this.#lua;
-    for (const [name, value] of [...numbers, ['REDIS_VERSION_NUM', numberOf(version)] as const]) {
+    // Valkey began as Redis 7.2.4, so one version stands for both.
+    const versionNumber = numberOf(version);
+    const versions = { REDIS_VERSION_NUM: versionNumber, VALKEY_VERSION_NUM: versionNumber };
+    for (const [name, value] of [...numbers, ...Object.entries(versions)]) {
       api.lua_pushnumber(main, value);
       api.lua_setfield(main, -2, this.#lua.name(name));
     }
-    this.#lua.pushText(main, version);
-    api.lua_setfield(main, -2, this.#lua.name('REDIS_VERSION'));
+    const texts = { REDIS_VERSION: version, VALKEY_VERSION: version, SERVER_NAME: 'dure' };
+    for (const [name, text] of Object.entries(texts)) {
+      this.#lua.pushText(main, text);
+      api.lua_setfield(main, -2, this.#lua.name(name));
+    }
   }
 
   #pushBoolean(L: number, value: boolean): number {
@@ -110,7 +117,8 @@ export class LuaRedis {
       const type = api.lua_type(L, at);
       if (type === STRING) args[at - 1] = this.#lua.bytesAt(L, at);
       else if (type === NUMBER) {
-        args[at - 1] = bytesOf(this.#lua.formatNumber(L, api.lua_tonumber(L, at), 17));
+        // Adding 0 turns -0 into 0, as Redis does here.
+        args[at - 1] = bytesOf(formatDouble(api.lua_tonumber(L, at) + 0));
       } else return undefined;
     }
     // Off the stack, which has room for no more than 8000 values, so that the reply has some.
@@ -127,13 +135,13 @@ export class LuaRedis {
     const reply = this.host!.call(args);
     // Some commands take long: every few of them somebody looks at the clock.
     this.#lua.machine.spend(stepsOfCommand);
-    if (reply instanceof ErrorReply) return this.#fail(L, reply.text, raises, true);
+    if (reply instanceof ErrorReply) return this.#fail(L, reply.line, raises, true);
     this.#values.push(L, reply);
     return 1;
   }
 
   /** @param isCounted the command has counted the error, which Redis notes in a field of its own */
-  #fail(L: number, line: string, raises: boolean, isCounted = false): number {
+  #fail(L: number, line: ByteString, raises: boolean, isCounted = false): number {
     this.#pushLine(L, 'err', line);
     if (isCounted) {
       this.#lua.api.lua_pushboolean(L, 1);
@@ -212,12 +220,13 @@ export class LuaRedis {
     const args = this.#arguments(L);
     if (args === undefined) return this.#refuse(L, notArguments);
     if (args.length === 0) return this.#refuse(L, noArguments);
-    if (!this.host!.knows(args)) return this.#refuse(L, 'Invalid command passed to redis.acl_check_cmd()');
-    return this.#pushBoolean(L, true);
+    const isPermitted = this.host!.permits(args);
+    if (isPermitted === undefined) return this.#refuse(L, 'Invalid command passed to redis.acl_check_cmd()');
+    return this.#pushBoolean(L, isPermitted);
   }
 }
 
-/** `7.0.15` as 0x00070000f. */
+/** `7.2.4` as 0x070204. */
 function numberOf(version: string): number {
   const [major = 0, minor = 0, patch = 0] = version.split('.').map(Number);
   return major * 65_536 + minor * 256 + patch;

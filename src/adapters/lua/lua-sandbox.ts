@@ -13,6 +13,8 @@ import { LuaError, type LuaFunction, type LuaState } from './lua-state.ts';
 
 /** Compiled code begins with it, and could do anything: a space before it makes it source code, which it is not. */
 const compiledMark = 0x1b;
+/** Valkey's name for the table `redis`. */
+const redisAlias = 'server';
 const readOnly = 'Attempt to modify a readonly table';
 /** What Redis takes out, as it reaches the host or other scripts. */
 const removed = ['print', 'dofile', 'loadfile', 'setfenv', 'getfenv', 'newproxy', 'require', 'module'];
@@ -86,6 +88,8 @@ export class LuaSandbox {
     this.#wrap('load', (original) => (state) => this.#load(state, original, reader));
     this.#wrapPairs();
     for (const name of ['string', 'table', 'math', 'coroutine', ...Object.keys(libraries)]) this.#front(name);
+    this.#getGlobal('redis');
+    this.#setGlobal(redisAlias);
     this.#frontOfStrings();
     this.#nameNull();
     this.#frontOfGlobals();
@@ -111,13 +115,15 @@ export class LuaSandbox {
     this.#lua.pop(L);
   }
 
-  /** Builds what a library sees while it is loaded: the table `redis` that `push` pushes, and nothing else. */
+  /** Builds what a library sees while it is loaded: the table that `push` pushes, as `redis` and `server`, and nothing else. */
   buildLoading(push: () => void): void {
     const { api, main: L } = this.#lua;
     api.lua_createtable(L, 0, 1);
     push();
     this.#refuseMissing();
     this.#pushFront();
+    api.lua_pushvalue(L, -1);
+    api.lua_setfield(L, -3, this.#lua.name(redisAlias));
     api.lua_setfield(L, -2, this.#lua.name('redis'));
     this.#refuseMissing();
     this.#loading = this.#lua.reference(L);

@@ -6,7 +6,7 @@
  * something, so it is set back to how it began.
  */
 
-import { type ByteString, utf8Text } from '../../base/bytes.ts';
+import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Log } from '../../ports/log.ts';
 import type { LibraryFunction, Script, ScriptEngine, ScriptHost, ScriptLimits } from '../../ports/scripts.ts';
@@ -15,7 +15,7 @@ import { bitFunctions } from './lua-bit.ts';
 import { MULTIPLE, STRING, TABLE } from './lua-exports.ts';
 import { LuaJson } from './lua-json.ts';
 import { LuaLibrary } from './lua-library.ts';
-import { LuaPanic, LuaTimeout } from './lua-machine.ts';
+import { busyMilliseconds, LuaPanic, LuaTimeout } from './lua-machine.ts';
 import { pushMsgpack } from './lua-msgpack.ts';
 import { LuaRedis, sha1Of } from './lua-redis.ts';
 import { LuaSandbox } from './lua-sandbox.ts';
@@ -149,6 +149,14 @@ export class LuaScripts implements ScriptEngine<RespValue> {
       cmsgpack: () => pushMsgpack(lua),
       struct: () => lua.pushTable(structFunctions(lua)),
       bit: () => lua.pushTable(bitFunctions(lua)),
+      // As in Valkey, `os` has one function: the CPU time in seconds.
+      os: () =>
+        lua.pushTable({
+          clock: (L) => {
+            lua.api.lua_pushnumber(L, busyMilliseconds() / 1000);
+            return 1;
+          },
+        }),
     });
     sandbox.buildLoading(() => redis.pushLoading(this.#version, (L) => library.register(L)));
     const debug = lua.api.malloc(debugBytes);
@@ -176,8 +184,7 @@ export class LuaScripts implements ScriptEngine<RespValue> {
   }
 
   #compileError({ lua }: Room, what = 'script (new function)'): ErrorReply {
-    const message = utf8Text(lua.viewAt(lua.main, -1));
-    return new ErrorReply('ERR', `Error compiling ${what}: ${message}`);
+    return errorOfLine(`ERR Error compiling ${what}: ${lua.textAt(lua.main, -1)}`);
   }
 
   /** Runs a library, and keeps the functions that it registers. @returns why that cannot be */
@@ -193,7 +200,7 @@ export class LuaScripts implements ScriptEngine<RespValue> {
     const { functions } = library;
     if (status !== 0) {
       for (const { reference } of functions.values()) lua.unreference(reference);
-      return new ErrorReply('ERR', `Error registering functions: ERR ${lua.describe(L, -1)}`);
+      return errorOfLine(`ERR Error registering functions: ERR ${lua.describe(L, -1)}`);
     }
     if (compiled.size + functions.size > compiledMax) this.#forget(room);
     for (const { name, reference } of functions.values()) compiled.set(`${sha} ${name}`, reference);
@@ -288,10 +295,10 @@ export class LuaScripts implements ScriptEngine<RespValue> {
   /** The reply for an error that the script did not catch: it is on top of the stack. */
   #errorOf({ lua }: Room, name: string): ErrorReply {
     const { api, main: L } = lua;
-    let line: string;
+    let line: ByteString;
     if (api.lua_type(L, -1) === TABLE) {
       api.lua_getfield(L, -1, lua.name('err'));
-      line = api.lua_type(L, -1) === STRING ? utf8Text(lua.viewAt(L, -1)) : 'ERR unknown error';
+      line = api.lua_type(L, -1) === STRING ? lua.textAt(L, -1) : 'ERR unknown error';
     } else {
       line = `ERR ${lua.describe(L, -1)}`;
     }

@@ -6,7 +6,7 @@
  * exception ends the script.
  */
 
-import { type ByteString, byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
+import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { Slab } from '../../base/slab.ts';
 import { BOOLEAN, GLOBALS, type LuaExports, NUMBER, REGISTRY, STRING } from './lua-exports.ts';
 import { LuaMachine, LuaPanic } from './lua-machine.ts';
@@ -282,9 +282,9 @@ export class LuaState {
   }
 
   /** A value for a person to read. */
-  describe(L: number, index: number): string {
+  describe(L: number, index: number): ByteString {
     const type = this.api.lua_type(L, index);
-    if (type === STRING || type === NUMBER) return utf8Text(this.viewAt(L, index));
+    if (type === STRING || type === NUMBER) return this.textAt(L, index);
     return type === BOOLEAN ? String(this.api.lua_toboolean(L, index) !== 0) : this.typeName(L, index);
   }
 

@@ -4,7 +4,7 @@
  */
 
 import { assert } from '../../base/assert.ts';
-import { utf8Bytes, utf8Text } from '../../base/bytes.ts';
+import { type ByteString, byteString, bytesOf, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { fitsInteger64, formatDouble } from '../../resp/number.ts';
 import {
   DoubleReply,
@@ -32,10 +32,8 @@ export function ofC(text: string): string {
 }
 
 /** An error as it is sent, in one line. */
-export function errorOfLine(text: string): ErrorReply {
-  const line = ofC(text);
-  const space = line.indexOf(' ');
-  return space < 0 ? new ErrorReply(line, '') : new ErrorReply(line.slice(0, space), line.slice(space + 1));
+export function errorOfLine(line: ByteString): ErrorReply {
+  return ErrorReply.ofLine(ofC(line));
 }
 
 export class LuaValues {
@@ -90,7 +88,7 @@ export class LuaValues {
         });
         return;
       case 'error':
-        this.#pushField(L, 'err', () => this.push(L, value.text));
+        this.#pushField(L, 'err', () => this.#lua.pushText(L, value.line));
         return;
       case 'double':
         if (isNew) this.#pushField(L, 'double', () => this.#lua.api.lua_pushnumber(L, value.value));
@@ -172,9 +170,9 @@ export class LuaValues {
   #takeTable(L: number, depth: number): RespValue {
     const { api } = this.#lua;
     const error = this.#field(L, 'err', STRING);
-    if (error !== undefined) return errorOfLine(utf8Text(error));
+    if (error !== undefined) return errorOfLine(byteString(error));
     const status = this.#field(L, 'ok', STRING);
-    if (status !== undefined) return isOk(status) ? OK : new SimpleString(ofC(utf8Text(status)));
+    if (status !== undefined) return isOk(status) ? OK : new SimpleString(bytesOf(ofC(byteString(status))));
     this.#pushRaw(L, 'double');
     const isDouble = api.lua_type(L, -1) === NUMBER;
     const double = api.lua_tonumber(L, -1);

@@ -92,6 +92,8 @@ export interface PubSubApi {
   ): void;
   /** How many subscribed to just this name, on all nodes that answer. */
   count(kind: TopicKind, name: ByteString, done: (subscribers: number) => void): void;
+  /** A lower bound of `count` without a round trip: the subscribers of this node, and one for each live peer that has any. */
+  countAtLeast(kind: TopicKind, name: ByteString): number;
   /** All names that somebody in the cluster subscribed to. */
   names(kind: TopicKind): ReadonlySet<ByteString>;
   /** The other nodes that are known to subscribe to a name under `TOPIC_NODES`. */

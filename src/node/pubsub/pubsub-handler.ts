@@ -216,6 +216,12 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     this.#ask(this.#interest.ofName(kind, name), 0, ask, (others) => done(own + others));
   }
 
+  countAtLeast(kind: TopicKind, name: ByteString): number {
+    let count = this.#own.count(kind, name);
+    for (const { link, names } of this.#interest.peers) if (link.live && names[kind]!.has(name)) count++;
+    return count;
+  }
+
   names(kind: TopicKind): ReadonlySet<ByteString> {
     const names = new Set(this.#own.names(kind));
     for (const { link, names: theirs } of this.#interest.peers) {

@@ -10,7 +10,7 @@ import type { RespValue } from '../../../src/resp/value.ts';
 import { show } from '../../support/redis-client.ts';
 
 const MiB = 1024 * 1024;
-const echo: ScriptHost<RespValue> = { call: (args) => args[1] ?? null, knows: () => true };
+const echo: ScriptHost<RespValue> = { call: (args) => args[1] ?? null, permits: () => true };
 
 function makeRun(timeMs: number, memoryBytes = 64 * MiB): (source: string, host?: typeof echo) => string {
   const engine = new LuaScripts({ timeMs, memoryBytes }, '7.2.4', LOG_SILENT);
@@ -121,7 +121,7 @@ describe('scripts of one node', () => {
     assert.equal(
       run(`${names} return table.concat(names, " ")`),
       '"ARGV KEYS _G _VERSION assert bit cjson cmsgpack collectgarbage coroutine error gcinfo getmetatable ipairs load ' +
-        'loadstring math next pairs pcall rawequal rawget rawset redis select setmetatable string struct table tonumber ' +
+        'loadstring math next os pairs pcall rawequal rawget rawset redis select server setmetatable string struct table tonumber ' +
         'tostring type unpack xpcall"',
     );
   });

@@ -2,8 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { byteString } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import { FakeClient, fakeServer, showReply } from '../../support/fake-facts.ts';
+import { encoded, FakeClient, fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 
 const crossSlot = /^-CROSSSLOT the keys of a script must lie in one slot; give them a common \{tag\}/;
@@ -266,5 +267,107 @@ describe('a script in another database', () => {
     assert.match(evaluate(client, 'return redis.call("SELECT", 0)'), /^-ERR a script is of one database/);
     client.ask('SELECT 0');
     assert.equal(client.ask('GET a'), '$4|zero|');
+  });
+});
+
+describe('values that cross between Lua and commands', () => {
+  it('numbers are passed in their shortest form, and integers in full', () => {
+    const { client } = fakeServer(new FakeNode());
+    const numbers = { '19.99': '19.99', '1.7e18': '1700000000000000000', '-0.0': '0', '1e21': '1e+21' };
+    for (const [number, text] of Object.entries(numbers))
+      assert.equal(evaluate(client, `return redis.call("ECHO", ${number})`), `$${text.length}|${text}|`);
+  });
+
+  it('status and error replies keep bytes that are not UTF-8, also from another node and in EXEC', () => {
+    const { client } = fakeServer(new FakeNode());
+    const sent = (...args: string[]): string => byteString(encoded(client.send(args).reply!, 2));
+    for (const [script, expected] of [
+      ['return {ok = "a\\255\\r\\nb"}', '+a\xff  b\r\n'],
+      ['return redis.error_reply("MY\\254 a\\255")', '-MY\xfe a\xff\r\n'],
+      ['error("a\\255", 0)', '-ERR a\xff script: '],
+      ['error({err = "MY a\\255"})', '-MY a\xff script: '],
+      [
+        'return redis.pcall("XPENDING", "k", "\\226\\130\\172")',
+        "-NOGROUP No such key 'k' or consumer group '\xe2\x82\xac'",
+      ],
+    ] as const) {
+      assert.equal(sent('EVAL', script, '1', 'k').slice(0, expected.length), expected);
+      client.ask('MULTI');
+      sent('EVAL', script, '1', 'k');
+      assert.equal(sent('EXEC').slice(0, 4 + expected.length), `*1\r\n${expected}`);
+    }
+  });
+});
+
+describe('scripts written for Valkey', () => {
+  it('have the table `redis` as `server`, read-only, and `os.clock`', () => {
+    const { client } = fakeServer(new FakeNode());
+    assert.equal(evaluate(client, 'return server.call("INCR", KEYS[1])', '1', 'n'), ':1|');
+    assert.equal(evaluate(client, 'return server == redis'), ':1|');
+    const about = 'return {server.SERVER_NAME, server.VALKEY_VERSION, server.VALKEY_VERSION_NUM}';
+    assert.equal(evaluate(client, about), `*3|$4|dure|$5|7.2.4|:${0x07_02_04}|`);
+    assert.equal(
+      evaluate(client, 'local start = os.clock() while os.clock() == start do end return 1'),
+      ':1|',
+    );
+    assert.equal(
+      evaluate(client, 'local names = "" for name in pairs(os) do names = names .. name end return names'),
+      '$5|clock|',
+    );
+    for (const change of ['server.call = 1', 'rawset(server, "call", 1)', 'os.clock = 1'])
+      assert.match(evaluate(client, change), /Attempt to modify a readonly table/);
+  });
+
+  it('register and run functions through `server`', () => {
+    const { client } = fakeServer(new FakeNode());
+    const library = `#!lua name=valkey
+      local name = server.SERVER_NAME
+      server.register_function('hit', function(keys) return {name, server.call('INCR', keys[1])} end)`;
+    assert.equal(client.askArgs(['FUNCTION', 'LOAD', library]), '$6|valkey|');
+    assert.equal(client.ask('FCALL hit 1 n'), '*2|$4|dure|:1|');
+  });
+});
+
+describe('commands without keys in a script', () => {
+  it('are answered by the node that runs it', () => {
+    const { client, dispatcher, facts } = fakeServer(new FakeNode());
+    new FakeClient(dispatcher, facts).ask('SUBSCRIBE news');
+    const called = (words: string): string =>
+      evaluate(client, 'return redis.call(unpack(ARGV))', '1', 'k', ...words.split(' '));
+    for (const words of [
+      'COMMAND COUNT',
+      'CLUSTER KEYSLOT a',
+      'CLUSTER MYID',
+      'PUBSUB NUMSUB news none',
+      'PUBSUB CHANNELS',
+      'XINFO HELP',
+    ])
+      assert.equal(called(words), client.ask(words), words);
+    assert.match(called('INFO'), /redis_version:7\.2\.4/);
+    assert.doesNotMatch(called('INFO everything'), /# Keyspace/);
+    assert.equal(called('WAIT 1 0'), ':0|');
+  });
+
+  it('are answered or refused by name, each of them', () => {
+    const { client, dispatcher } = fakeServer(new FakeNode());
+    assert.match(
+      evaluate(client, 'return redis.call("INFO", "keyspace")'),
+      /^-ERR INFO KEYSPACE is not allowed/,
+    );
+    assert.match(
+      evaluate(client, 'return redis.call("CLUSTER", "NODES")'),
+      /^-ERR CLUSTER NODES is not allowed/,
+    );
+    for (const { fullName, spec } of dispatcher.context.table.all) {
+      if (spec.keys !== undefined) continue;
+      const args = fullName.split('|');
+      while (args.length < Math.abs(spec.arity)) args.push('0');
+      // A handler that replied later, or reached for state that a program does not have, would throw.
+      assert.match(
+        evaluate(client, 'redis.pcall(unpack(ARGV)) return 1', '1', 'k', ...args),
+        /^:1\|$/,
+        fullName,
+      );
+    }
   });
 });

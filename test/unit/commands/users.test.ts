@@ -204,3 +204,49 @@ describe('the default user', () => {
     assert.equal(fresh.ask('get a'), '$-1|');
   });
 });
+
+describe('a script of a restricted user', () => {
+  it('learns from redis.acl_check_cmd what the user may do, and that logs nothing', () => {
+    const { admin, bob } = scene();
+    admin.ask('acl setuser bob -del resetchannels &app.*');
+    admin.ask('acl log reset');
+    const permitted = ['get app:1', 'publish app.news x', 'set app:1', 'set', 'client id'];
+    const refused = ['del app:1', 'get other:1', 'mget app:1 other:1', 'publish other x', 'set other:1'];
+    for (const words of [...permitted, ...refused]) {
+      const reply = bob.askArgs([
+        'eval',
+        'return redis.acl_check_cmd(unpack(ARGV))',
+        '1',
+        'app:1',
+        ...words.split(' '),
+      ]);
+      assert.equal(reply, permitted.includes(words) ? ':1|' : '$-1|', words);
+    }
+    assert.equal(admin.ask('acl log'), '*0|');
+  });
+
+  it('names its connection in ACL LOG, with keys, without, and in a transaction', () => {
+    const { admin, bob } = scene();
+    bob.ask('client setname till');
+    const { id, address } = bob.session;
+    const script = 'return redis.call("get", "other:1")';
+    for (const commands of [
+      [['eval', script, '0']],
+      [['eval', script, '1', 'app:1']],
+      [['multi'], ['eval', script, '1', 'app:1'], ['exec']],
+    ]) {
+      admin.ask('acl log reset');
+      for (const args of commands) bob.askArgs(args);
+      const line = new RegExp(
+        `client-info\\|\\$\\d+\\|id=${id} addr=${address} .* name=till .* cmd=eval user=bob `,
+      );
+      assert.match(admin.ask('acl log'), line);
+    }
+  });
+});
+
+describe('ACL rules written for Redis', () => {
+  it('may name its internal commands', () => {
+    assert.equal(scene().admin.ask('acl setuser bob -pfdebug -pfselftest'), '+OK|');
+  });
+});
