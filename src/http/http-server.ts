@@ -19,9 +19,7 @@
  */
 
 import type { Socket } from 'node:net';
-import type { TLSSocket } from 'node:tls';
 import Fastify, { type FastifyInstance } from 'fastify';
-import { isLoopback } from '../base/loopback.ts';
 import type { Log } from '../ports/log.ts';
 import { memberState } from '../topology/member-state.ts';
 import type { ActivitySources } from './api/activity.ts';
@@ -47,6 +45,7 @@ import { KEEP_ALIVE_MS_DEFAULT } from './limits.ts';
 import { Metrics, type MetricsSources } from './metrics.ts';
 import { addPage, siteHeaders } from './page/page.ts';
 import { addTreatment, type Treat } from './page/treatment.ts';
+import { checkPlainText } from './plain-text.ts';
 import { addRepair } from './repair.ts';
 import { FLAG, listSchema, NUMBER, objectSchema, TEXT, WHOLE } from './schema.ts';
 import { STATUS_SCHEMA } from './status.ts';
@@ -65,8 +64,10 @@ export interface HttpServerOptions {
   readonly commands?: Commands | undefined;
   /** See `RespServerOptions.tls`. */
   readonly tls?: ((serve: (socket: Socket) => void) => (socket: Socket) => void) | undefined;
-  /** Programs of other machines must use TLS for the data API; what nodes ask each other for may come in plain text. */
+  /** Other machines must use TLS for data, passwords and join tokens (`plain-text.ts`). */
   readonly tlsRequired?: boolean;
+  /** See `PEER_ADDRESS_HEADER`. */
+  readonly peerAddress?: string | undefined;
   readonly limits?: Partial<DataApiLimits>;
   /** A request must have arrived within this, milliseconds; 10,000 if left out. */
   readonly arrivalMsMax?: number;
@@ -248,6 +249,8 @@ export class HttpServer {
     const memberHosts = (): readonly string[] => node.members().map(({ host }) => host);
     const guard = new Guard({ hosts: names, memberHosts, origins });
     const reception = new Reception(node, commands);
+    const { peerAddress } = this.#options;
+    const plainText = { tlsRequired, peerAddress, needsLogin: () => reception.isGuarded };
     this.#app.addHook('onRequest', async (request, reply) => {
       const { raw, routeOptions, originalUrl, headers } = request;
       this.#broken.begin(raw, reply.raw);
@@ -257,7 +260,7 @@ export class HttpServer {
       const { url = '' } = routeOptions;
       if (origins.length > 0) addVary(reply, 'Origin');
       if (!openRoutes.has(url)) guard.checkSite(siteHeaders(url, headers), splitUrl(originalUrl).host);
-      if (tlsRequired && isOfData(url)) checkTls(raw.socket);
+      if (checkPlainText(request, reply, plainText)) return reply;
       if (guard.isAllowedOrigin(headers.origin)) {
         allowReading(request, reply);
         if (isPreflight(request)) return answerPreflight(request, reply);
@@ -323,24 +326,6 @@ export class HttpServer {
     );
     app.setErrorHandler((error, request, reply) => sendProblem(error, request, reply, this.#log));
   }
-}
-
-/** Routes that nodes and `dure` ask each other for: who the members are, and what is agreed on. */
-const routesOfNodes = ['/v1/topology', '/v1/nodes', '/v1/policies'];
-
-/** Whether a route shows or changes what clients store. */
-function isOfData(url: string): boolean {
-  return url.startsWith('/v1/') && !routesOfNodes.some((route) => url.startsWith(route));
-}
-
-/** @throws Problem `tls-required` for a connection of another machine that anybody on the way can read */
-function checkTls(socket: Socket): void {
-  const isEncrypted = (socket as Partial<TLSSocket>).encrypted === true;
-  if (isEncrypted || isLoopback(socket.remoteAddress)) return;
-  throw new Problem(
-    'tls-required',
-    'this node takes data of other machines by https:// only; nothing was done',
-  );
 }
 
 const readMethods = 'GET, HEAD';

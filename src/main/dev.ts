@@ -12,6 +12,7 @@ import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { type LocalAutoscale, scaleCrew } from './autoscale/local.ts';
 import { AUTOSCALE_SETTINGS } from './autoscale/settings.ts';
+import { callTlsOf } from './call-tls.ts';
 import { loadConfig, type NodeConfig, problemLines } from './config.ts';
 import type { MemberConfig } from './config-schema.ts';
 import { SETTINGS } from './config-schema.ts';
@@ -267,7 +268,8 @@ async function runCluster(cluster: Cluster): Promise<number> {
   crew.start(plan.seats);
   await Promise.race([Promise.all(crew.hands.map(({ settled }) => settled)), stopped]);
   if (crew.hands.some(({ isReady }) => isReady)) process.stdout.write(welcome(cluster, crew));
-  const resize = new Resize({ crew, login: config.password, out: process.stdout });
+  const login = { password: config.password, tls: callTlsOf(config.tls) };
+  const resize = new Resize({ crew, login, out: process.stdout });
   const resized = resize.to(plan.nodes ?? crew.hands.length).catch((error: unknown) => {
     if (!crew.isStopping) process.stderr.write(`dure: ${(error as Error).message}\n`);
     return false;
@@ -275,7 +277,7 @@ async function runCluster(cluster: Cluster): Promise<number> {
   const ending = new AbortController();
   const scaled = resized.then(async () => {
     if (autoscale === undefined || crew.isStopping) return;
-    await scaleCrew(crew, autoscale, config.password, !isPretty, process.stdout, ending.signal);
+    await scaleCrew(crew, autoscale, login, !isPretty, process.stdout, ending.signal);
   });
   await Promise.race([stopped, crew.emptied]);
   ending.abort();

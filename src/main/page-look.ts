@@ -9,6 +9,7 @@ import { CodedError } from '../base/errors.ts';
 import type { ActivityAnswer } from '../http/api/activity.ts';
 import type { StatusAnswer } from '../http/status.ts';
 import type { DescentStatus } from '../node/api/status.ts';
+import type { CallTls } from './call-tls.ts';
 import { httpCall, wholeText } from './http-call.ts';
 import { lookAtCluster } from './status-fetch.ts';
 import { type ClusterView, clusterView, type NodeView } from './status-view.ts';
@@ -42,8 +43,8 @@ export type Locked = 'unauthorized' | 'forbidden';
 export interface PageLookOptions {
   /** Host and HTTP port of this node. */
   readonly self: () => string;
-  /** Passwords are sent in plain text to this node only. */
-  readonly isTlsRequired: boolean;
+  /** Protects the login that is passed on to the other nodes. */
+  readonly tls: CallTls;
 }
 
 /** For each node. A person waits, so there is more patience with a busy one than a script would have. */
@@ -56,7 +57,7 @@ const lockedMs = 60_000;
 /** Looks at the cluster. @param authorization the header of the request, which the nodes are shown too */
 export type Look = (authorization: string | undefined) => Promise<PageLook>;
 
-export function makeLook({ self, isTlsRequired }: PageLookOptions): Look {
+export function makeLook({ self, tls }: PageLookOptions): Look {
   let last: { authorization: string | undefined; at: number; look: Promise<PageLook> } | undefined;
   let refused: { authorization: string | undefined; at: number; locked: Locked } | undefined;
 
@@ -69,10 +70,9 @@ export function makeLook({ self, isTlsRequired }: PageLookOptions): Look {
     authorization: string | undefined,
   ): Promise<ActivityAnswer | undefined> => {
     if (lockedFor(authorization).locked !== undefined) return undefined;
-    if (isTlsRequired && address !== self()) return undefined;
     try {
       const headers = authorization === undefined ? {} : { authorization };
-      const response = await httpCall(address, '/v1/activity', { timeoutMs, headers });
+      const response = await httpCall(address, '/v1/activity', { timeoutMs, headers, login: { tls } });
       const text = await wholeText(response);
       const locked = lockedBy.get(response.status);
       if (locked !== undefined) refused = { authorization, at: performance.now(), locked };
