@@ -3,6 +3,7 @@
  */
 
 import { MapReply, type RespValue } from '../resp/value.ts';
+import { databasePrefix } from '../ring/databases.ts';
 import { slotOf } from '../ring/slots.ts';
 import { memberState } from '../topology/member-state.ts';
 import { isWord, syntaxError } from './arguments.ts';
@@ -52,7 +53,7 @@ function whole(call: Call): void {
 
 function placeOfKey(call: Call): void {
   const { topology } = call.node;
-  const slot = slotOf(call.text(2));
+  const slot = slotOf(databasePrefix(call.session.database) + call.text(2));
   const partition = topology.read.partitionOfSlot(slot);
   call.reply(
     new MapReply([

@@ -46,6 +46,12 @@ test('tells a change under way, and where a key lives before and after', () => {
   );
 });
 
+test('locates a key in the selected database', () => {
+  const { client } = fakeServer(new FakeNode(3));
+  client.ask('select 3');
+  assert.match(client.ask('dure.topology key {user:17}:cart'), /\$4\|slot\|:9613\|/);
+});
+
 test('refuses what it does not know', () => {
   const { client } = fakeServer(new FakeNode(3));
   for (const words of ['key', 'slot 4', 'key a b'])
