@@ -192,7 +192,8 @@ export class Call implements Footprint {
   readonly mode: KeyMode;
   /** How its requests are made, where it was said for this command alone. */
   readonly #override: RequestOptions | undefined;
-  readonly complete: Complete;
+  /** Takes the reply. Replaced when the call starts, if its connection has subscriptions (`message-order.ts`). */
+  complete: Complete;
   /** Monotonic time in milliseconds when it began to run; 0 for one that is not timed. */
   startedAt = 0;
   /** The same for the slow log, of one that is not timed and was not answered at once. */

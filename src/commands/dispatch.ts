@@ -38,7 +38,7 @@ import type { Footprint } from './lane.ts';
 import { mayShareProgram, VALUE_GROUPS } from './multi-key.ts';
 import { isPermitted, refusalByRights } from './permission.ts';
 import { PolicyPrefix, prefixArgumentsMin } from './policy-prefix.ts';
-import { refusalOfListener } from './pubsub.ts';
+import { holdMessagesBehind, refusalOfListener } from './pubsub.ts';
 import { TRANSACTION_BYTES_MAX } from './queued-commands.ts';
 import { redirectionOf } from './redirect.ts';
 import { CommandError, ERROR_NO_AUTH, errorReply, replyOfError } from './replies.ts';
@@ -246,6 +246,7 @@ export class Dispatcher implements CallRunner {
       session.held.push(call);
       return;
     }
+    if (session.listener !== undefined || session.queued !== undefined) holdMessagesBehind(call);
     call.muted = takeMuted(session);
     const isQueued = session.queued !== undefined && !NOT_QUEUED.has(command.fullName);
     const refusal = refusalOf(session, command) ?? forbidden(call) ?? (isQueued ? queue(call) : undefined);
@@ -311,6 +312,7 @@ export class Dispatcher implements CallRunner {
     };
     const others = session.lane.takeNext(joins) as Call[];
     for (const other of others) {
+      if (session.listener !== undefined) holdMessagesBehind(other);
       other.muted = takeMuted(session);
       if (this.statistics.countCall(other.command.index)) other.startedAt = call.startedAt;
       if (this.statistics.activity !== undefined) noteKeys(this.statistics.activity, other);
@@ -424,8 +426,10 @@ function isScript({ command, keys, isOverridden }: Call): boolean {
 
 /** Whether it waits for the input behind it: what works on the same slot can then take the same round trip. */
 function mayBeHeld(call: Call): boolean {
-  const { hasMoreInput, replyMode, queued } = call.session;
-  return hasMoreInput && replyMode === 'on' && queued === undefined && (isUpdate(call) || isScript(call));
+  const { hasMoreInput, replyMode, queued, listener } = call.session;
+  if (!hasMoreInput || replyMode !== 'on' || queued !== undefined) return false;
+  // The commands of a subscriber must start in their order: see `message-order.ts`.
+  return (listener === undefined || listener.size === 0) && (isUpdate(call) || isScript(call));
 }
 
 function isOfSlot({ keys }: Call, slot: number): boolean {

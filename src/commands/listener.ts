@@ -15,6 +15,7 @@ import {
 import { encodeReply } from '../resp/encoder.ts';
 import { PushReply } from '../resp/value.ts';
 import type { Account } from '../users/account.ts';
+import { MessageOrder } from './message-order.ts';
 
 /** What a message is called, by the kind of the subscription. */
 const messageWords: readonly string[] = ['message', 'pmessage', 'smessage'];
@@ -31,10 +32,12 @@ export class Listener implements Subscriber {
   readonly #session: ListenerOutput;
   /** By kind. */
   readonly names: readonly Set<ByteString>[] = [new Set(), new Set(), new Set()];
+  readonly order: MessageOrder;
 
   constructor(pubsub: PubSubApi, session: ListenerOutput) {
     this.#pubsub = pubsub;
     this.#session = session;
+    this.order = new MessageOrder((bytes) => session.link.push(bytes));
   }
 
   /** Subscriptions of all kinds. */
@@ -56,7 +59,8 @@ export class Listener implements Subscriber {
       bytes = encode(message, protocol);
       message.encoded[protocol] = bytes;
     }
-    link.push(bytes);
+    if (!this.order.isHolding) link.push(bytes);
+    else this.order.hold(pushOf({ ...message, payload: new Uint8Array(message.payload) }), bytes);
   }
 
   /** Ends all subscriptions. */
@@ -78,10 +82,15 @@ export function mayHear({ rights }: Account, { channel, payload }: Message): boo
   return rights.showsKey(kind === 'space' ? channel.slice(head.length) : byteString(payload));
 }
 
-/** The bytes of a message, of its own memory: they are sent to many, and may wait for some. */
-function encode({ kind, name, channel, payload }: Message, protocol: 2 | 3): Uint8Array {
-  const writer = new ByteWriter(name.length + channel.length + payload.length + 80);
+function pushOf({ kind, name, channel, payload }: Message): PushReply {
   const names = kind === TOPIC_PATTERN ? [bytesOf(name), bytesOf(channel)] : [bytesOf(channel)];
-  encodeReply(writer, new PushReply([messageWords[kind]!, ...names, payload]), protocol);
+  return new PushReply([messageWords[kind]!, ...names, payload]);
+}
+
+/** The bytes of a message, of its own memory: they are sent to many, and may wait for some. */
+function encode(message: Message, protocol: 2 | 3): Uint8Array {
+  const { name, channel, payload } = message;
+  const writer = new ByteWriter(name.length + channel.length + payload.length + 80);
+  encodeReply(writer, pushOf(message), protocol);
   return writer.view();
 }

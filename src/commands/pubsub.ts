@@ -14,6 +14,7 @@ import { refuse } from './arguments.ts';
 import { primaryOf } from './cluster.ts';
 import type { Call, Command, HandlerTable } from './command.ts';
 import { Listener } from './listener.ts';
+import type { QueuedCommand } from './queued-commands.ts';
 import { errorReply, replyOfError } from './replies.ts';
 import { gather } from './requests.ts';
 import type { Session } from './session.ts';
@@ -44,6 +45,23 @@ export function refusalOfListener(session: Session, { fullName }: Command): Erro
   return errorReply(
     `ERR Can't execute '${fullName}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`,
   );
+}
+
+/**
+ * A call starts: messages that reach its connection from now on are sent behind its reply. Commands that may wait without a
+ * limit hold nothing back; they are barriers, so no earlier reply is outstanding.
+ */
+export function holdMessagesBehind(call: Call): void {
+  const { session, command, context } = call;
+  const isExec = command.fullName === 'exec';
+  const subscribes = ({ index }: QueuedCommand): boolean =>
+    context.table.all[index]!.fullName.endsWith('subscribe');
+  if (isExec && session.queued?.list.some(subscribes))
+    session.listener ??= new Listener(call.node.pubsub, session);
+  const { listener } = session;
+  if (listener === undefined || (listener.size === 0 && !isExec)) return;
+  if (command.flags.has('blocking') || (command.barrier && !command.takesPolicy && !isExec)) return;
+  call.complete = listener.order.start(call.complete);
 }
 
 /** What is wrong with a name, if anything is. */

@@ -37,9 +37,8 @@ describe('publish and subscribe', () => {
     speaker.ask('HELLO 3');
     speaker.ask('SSUBSCRIBE news');
     speaker.ask('SUBSCRIBE news');
-    assert.equal(speaker.ask('SPUBLISH news y'), ':1|');
-    assert.equal(speaker.ask('PUBLISH news z'), ':3|');
-    assert.deepEqual(speaker.messages, ['>3|$8|smessage|$4|news|$1|y|', '>3|$7|message|$4|news|$1|z|']);
+    assert.equal(speaker.ask('SPUBLISH news y'), ':1|>3|$8|smessage|$4|news|$1|y|');
+    assert.equal(speaker.ask('PUBLISH news z'), ':3|>3|$7|message|$4|news|$1|z|');
     assert.equal(speaker.ask('PUBLISH nobody z'), ':1|', 'a pattern fits');
     assert.equal(speaker.ask('PUBLISH xyz z'), ':0|');
   });

@@ -72,8 +72,8 @@ describe('subscribers', () => {
       listener.send(command('HELLO', '3') + command('PING'));
       await listener.until(() => listener.received.endsWith('$0\r\n\r\n'), 'a pong');
       speaker.send(command('HELLO', '3') + command('SUBSCRIBE', 'c') + command('PUBLISH', 'c', 'own'));
-      await speaker.until(() => speaker.received.endsWith(':2\r\n'), 'the number of receivers');
-      assert.ok(speaker.received.endsWith('>3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$3\r\nown\r\n:2\r\n'));
+      await speaker.until(() => speaker.received.includes('own\r\n'), 'its own message');
+      assert.ok(speaker.received.endsWith(':2\r\n>3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$3\r\nown\r\n'));
     }));
 
   it('that do not read are closed at the limit, with a line in the log, and nobody else waits', () =>
