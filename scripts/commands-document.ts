@@ -39,9 +39,9 @@ What holds for all of them:
 
 - Any node takes any command for any key. \`MOVED\` is sent only by a node that left the cluster, and \`ASK\` by one that
   drains: they name a node that does it, and nothing was done.
-- A command of many keys works whatever slots they are in. It is carried out key by key, at once, and is
-  **not atomic**: others may see some of it before the rest, and it may fail in part. One that looks at its keys and changes them
-  (\`DEL\`, \`MSETNX\`, \`RENAME\`, \`COPY\`) is atomic where they lie in one slot.
+- A command of several keys is **atomic within a slot**, with or without \`DURE.WITH\`
+  ([limits](transactions.md#commands-of-several-keys)). Across slots it is **not atomic**: others may see some of it before the rest,
+  and it may fail in part. The commands that refuse keys of several slots say so.
 - \`MULTI\` and \`EXEC\`: see [transactions](transactions.md). \`EVAL\`: see [scripts](scripts.md).
 - *Read*: a quorum of replicas is asked. *Blind write*: the row is written without looking at what was
   there. *Read-modify-write*: a function is run at the coordinator of the slot, one after the other. Under \`PC/EC\` that

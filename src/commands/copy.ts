@@ -1,7 +1,8 @@
 /**
  * RENAME, RENAMENX, COPY and MOVE: commands of two keys, which may lie on different nodes.
  *
- * There is no transaction over two keys, so they are made of steps: read the source, write the
+ * Within a slot they run as one program (`multi-key.ts`).
+ * There is no transaction over two slots, so there they are steps: read the source, write the
  * destination with its time of expiry, and, to rename, delete the source *if it still is what was
  * copied*. Between the steps others see both keys, or find the source changed; then it stays, which is
  * as if it had been written after the rename. Nothing is lost by a crash in between: at worst both stay.

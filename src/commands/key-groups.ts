@@ -9,7 +9,7 @@ import { SLOT_COUNT, slotOf } from '../ring/slots.ts';
 import type { Call } from './command.ts';
 
 /** The most keys that MGET, MSET and their relatives hand to one program. A node is single-threaded, so a program delays all other requests. */
-export const GROUP_KEYS_MAX = 10_000;
+export const GROUP_KEYS_MAX = 5000;
 
 export function areOfOneSlot(keys: readonly ByteString[]): boolean {
   if (keys.length < 2) return true;

@@ -44,6 +44,9 @@ const divisible: ReadonlyMap<string, Combine> = new Map([
   ['mset', () => OK],
 ]);
 
+/** The most keys that DEL hands to one program: it writes no values, so it may take more than `GROUP_KEYS_MAX`. */
+const deletedKeysMax = 20_000;
+
 /** Parts of one command in flight. The reply of each may have 32 MiB. */
 const partsInFlightMax = 16;
 
@@ -102,8 +105,11 @@ function performDivided(call: Call, byKey: Handler, combine: Combine): void {
     return;
   }
   if (keys.length > GROUP_KEYS_MAX) {
-    if (call.mode === 'read' ? areOfOneSlot(keys) : !isBlind(call) && isOneGroup(call))
-      performInSlot(call, byKey);
+    const isDelete = call.mode === 'update' && !isBlind(call);
+    const isAtomic = isDelete
+      ? keys.length <= deletedKeysMax && isOneGroup(call)
+      : call.mode === 'read' && areOfOneSlot(keys);
+    if (isAtomic) performInSlot(call, byKey);
     else byKey(call);
     return;
   }

@@ -241,7 +241,8 @@ function mset(call: Call): void {
 }
 
 /**
- * All or none, as far as that goes without a transaction: if no key is there, each is set only if it is
+ * Within a slot this runs as one program (`multi-key.ts`). Across slots:
+ * all or none, as far as that goes without a transaction: if no key is there, each is set only if it is
  * not there; if another client was quicker with one of them, those set are deleted again.
  */
 function msetnx(call: Call): void {

@@ -21,7 +21,8 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of keys',
     syntax: 'key...',
     order: 'update',
-    differs: 'Each key is deleted on its own.',
+    differs:
+      'Keys of one slot are deleted atomically ([limits](transactions.md#commands-of-several-keys)); different slots independently.',
   },
   {
     name: 'unlink',
@@ -51,7 +52,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of keys to check',
     syntax: 'key...',
     order: 'read',
-    differs: 'Each key is read on its own.',
+    differs: 'Keys of one slot are read as a snapshot; different slots independently.',
   },
   {
     name: 'type',
@@ -217,7 +218,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key newkey',
     order: 'update',
     differs:
-      'Not atomic: the new key is written, then the old one deleted if it still is what was copied. In between others see both. If another client writes the old key meanwhile, it stays, as if written after the rename. A key with several siblings is refused (`SIBLINGS`): only one of them would be renamed.',
+      'Atomic within a slot. Across slots it is not: the new key is written, then the old one deleted if it still is what was copied. In between others see both. If another client writes the old key meanwhile, it stays, as if written after the rename. A key with several siblings is refused (`SIBLINGS`): only one of them would be renamed.',
   },
   {
     name: 'renamenx',
@@ -260,7 +261,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'source destination [DB destination-db] [REPLACE]',
     order: 'update',
     differs:
-      'Source and destination may lie on different nodes. Of siblings the value that GET shows is copied.',
+      'Atomic within a slot. Source and destination may also lie in different slots. Of siblings the value that GET shows is copied.',
   },
   {
     name: 'scan',

@@ -28,7 +28,7 @@ export const SORT_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'key [BY pattern] [offset_count=LIMIT offset count] [GET pattern]... [order=ASC|DESC] [ALPHA] [STORE destination]',
     order: 'update',
-    differs: `${differs} With \`STORE\` the list is read, then the other key written: what changes in between is not in it.`,
+    differs: `${differs} Atomic if all keys lie in one slot (the hash tag of a pattern stands before its star) and elements times patterns are at most 5,000. Otherwise the keys are read one by one, and the result is stored afterwards.`,
   },
   {
     name: 'sort_ro',

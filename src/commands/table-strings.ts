@@ -133,7 +133,7 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key...',
     order: 'read',
     differs:
-      'Each key is read on its own: the values are not a snapshot. If one key cannot be read, the error is the answer to the whole.',
+      'Keys of one slot are read as a snapshot ([limits](transactions.md#commands-of-several-keys)); different slots are read independently. If one key cannot be read, the error is the answer to the whole.',
   },
   {
     name: 'mset',
@@ -149,7 +149,7 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     syntax: '(key_value=key value)...',
     order: 'write',
     differs:
-      'Each key is written on its own, so others may see some of them first. A pair over the limit is refused before anything is written; if only some keys fail the answer is `UNKNOWN`.',
+      'Keys of one slot are written atomically ([limits](transactions.md#commands-of-several-keys)); others may see one slot before another. A pair over the limit is refused before anything is written; if only some keys fail the answer is `UNKNOWN`.',
   },
   {
     name: 'msetnx',
@@ -165,7 +165,7 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     syntax: '(key_value=key value)...',
     order: 'update',
     differs:
-      'Not atomic: if no key is there, each is set only if it is not there; if another client was quicker with one of them, those set are deleted again, if unchanged, and the answer is 0. In between others see some of them.',
+      'Atomic within a slot. Across slots it is not: if no key is there, each is set only if it is not there; if another client was quicker with one of them, those set are deleted again, if unchanged, and the answer is 0. In between others see some of them.',
   },
   {
     name: 'strlen',

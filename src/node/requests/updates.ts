@@ -91,7 +91,7 @@ export class Updates {
     const plan = context.plans.of(slot);
     const policy = this.#admission.policyOf(key, options, forwarded);
     if (!forwarded) context.unsafeUpdates.note(key, policy, context.n, operation, args);
-    const deadline = this.#admission.deadline(options);
+    const deadline = this.#admission.deadline(options) + extraTimeMs(options, args);
     const needed = Math.max(policy.r, policy.w);
     const alone = plan.primary === undefined && this.#admission.canStandIn(plan, policy, needed);
     const here = plan.selfIsReplica ? plan.primary : alone ? plan.standIns[0] : undefined;
@@ -214,6 +214,14 @@ function overrideOf(policy: Policy, own: Policy): Policy | undefined {
     ...(conflicts === (own.conflicts ?? 'last-write-wins') ? {} : { conflicts }),
     ...(conflicts !== 'siblings' || siblingsRead === (own.siblingsRead ?? 'newest') ? {} : { siblingsRead }),
   };
+}
+
+/**
+ * The default timeout suits a request for one key. A program of thousands of keys would miss it on a busy node, after it has sent its
+ * writes: so it gets a millisecond more for each argument beyond the first 256, up to ten seconds.
+ */
+function extraTimeMs({ timeoutMs }: RequestOptions, { length }: readonly Uint8Array[]): number {
+  return timeoutMs !== undefined || length <= 256 ? 0 : Math.min(length - 256, 10_000);
 }
 
 /** What an update or program does, with its arguments. */

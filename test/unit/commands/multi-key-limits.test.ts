@@ -1,0 +1,187 @@
+/** Commands of several keys where one program cannot do all: mixed policies and slots, large commands, and nodes that fail. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { GROUP_KEYS_MAX } from '../../../src/commands/key-groups.ts';
+import { POLICY_PRESETS } from '../../../src/coordinator/policy.ts';
+import { slotOf } from '../../../src/ring/slots.ts';
+import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
+
+const strict = { prefix: 's', policy: POLICY_PRESETS['PC/EC'] };
+
+/** Two clients, at the replicas that do not coordinate the slot of `{t}`. */
+function scene(options: PumpedOptions = {}) {
+  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
+  const [coordinator, second, third] = cluster.table.preferenceList(slotOf('{t}')) as [
+    string,
+    string,
+    string,
+  ];
+  const [client, other] = [new PumpedClient(cluster, second), new PumpedClient(cluster, third)];
+  return { cluster, coordinator, second, third, client, other };
+}
+
+/** Runs a command with `between` after each request that it makes of its node. @returns its reply */
+function interleaved(
+  { cluster, client }: ReturnType<typeof scene>,
+  line: string,
+  between: (count: number) => void,
+): string {
+  const held: (() => void)[] = [];
+  client.held = held;
+  const answer = client.send(line);
+  for (let at = 0; at < held.length; at++) {
+    held[at]!();
+    cluster.pump();
+    between(at + 1);
+  }
+  client.held = undefined;
+  return shown(answer);
+}
+
+describe('keys of several slots or policies', () => {
+  it('are read and written atomically for each hash tag and kind of policy', () => {
+    const own = scene({ rules: [strict] });
+    const keys = ['a{t}', 's1{t}', 'a{u}', 'plain', 'b{t}', 's2{t}', 'b{u}'];
+    const mset = (value: number): string => `mset ${keys.map((key) => `${key} ${value}`).join(' ')}`;
+    const mget = `mget ${keys.join(' ')}`;
+    const expectPairs = (reply: string): void => {
+      const values = [...reply.matchAll(/\$1\|(\d)/g)].map(([, value]) => value);
+      assert.equal(values.length, keys.length, reply);
+      assert.deepEqual(values.slice(0, 3), values.slice(4), reply);
+    };
+    assert.equal(own.other.ask(mset(0)), '+OK|');
+    expectPairs(interleaved(own, mget, (count) => own.other.ask(mset(count))));
+    assert.equal(
+      interleaved(own, mset(9), () => expectPairs(own.other.ask(mget))),
+      '+OK|',
+    );
+    assert.equal(own.client.ask(`exists ${keys.join(' ')} a{t} none{t}`), ':8|');
+    assert.equal(own.client.ask(`del ${keys.join(' ')} a{t} none{t}`), ':7|');
+  });
+
+  it('keep their order in MGET, and the last value of a key in MSET', () => {
+    const { client } = scene({ rules: [strict] });
+    client.ask('mset a{t} 0 x 2 s{t} 3 b{t} 4 a{t} 1');
+    assert.equal(client.ask('mget a{t} x s{t} none b{t} a{t}'), '*6|$1|1|$1|2|$1|3|$-1|$1|4|$1|1|');
+    assert.equal(client.ask('incr a{t}', 'incr a{t}', 'mget a{t} s{t}'), '*2|$1|3|$1|3|');
+  });
+
+  it('are not written if one pair of MSET is invalid', () => {
+    const { client } = scene({ limits: { pairBytesMax: 100 } });
+    assert.match(client.ask(`mset a{t} 1 b{t} 1 c ${'x'.repeat(100)}`), /^-ERR key and value/);
+    assert.match(client.ask('mset a{t} 1 b{t} 1 c'), /^-ERR wrong number/);
+    assert.equal(client.ask('exists a{t} b{t}'), ':0|');
+  });
+
+  it('give a snapshot of the linearizable ones, or an error while these keep changing', () => {
+    const own = scene({ rules: [strict] });
+    const fill = (member: number): string =>
+      own.other.ask('multi', 'del s1{t} s2{t}', `sadd s1{t} ${member}`, `sadd s2{t} ${member}`, 'exec');
+    const sunion = 'sunion s1{t} s2{t} a{t}';
+    for (let at = 1; at < 8; at++) {
+      fill(0);
+      assert.match(
+        interleaved(own, sunion, (count) => count === at && fill(1)),
+        /^\*1\|/,
+      );
+    }
+    assert.match(interleaved(own, sunion, fill), /^-TRYAGAIN the keys kept changing/);
+  });
+
+  it('all go by DURE.WITH, and keep their own default TTL', () => {
+    const expiring = { prefix: 'e', policy: { ...POLICY_PRESETS['PA/EC'], ttlMs: 9000 } };
+    const { client } = scene({ rules: [strict, expiring] });
+    assert.equal(client.ask('dure.with PC/EC do msetnx s{t} 1 a{t} 1'), ':1|');
+    assert.equal(client.ask('dure.with PC/EC do mset e{t} 1 b{t} 1'), '+OK|');
+    assert.deepEqual([client.ask('ttl e{t}'), client.ask('ttl b{t}')], [':9|', ':-1|']);
+    assert.equal(client.ask('dure.with PC/EC do mset c{t} 1 e2{t} 1', 'ttl e2{t}'), ':9|');
+  });
+
+  it('get a sibling from MSET where the policy keeps them', () => {
+    const { client } = scene({ policy: { ...POLICY_PRESETS['PA/EC'], conflicts: 'siblings' } });
+    client.ask('mset a{t} first b{t} first', 'mset a{t} second b{t} second');
+    assert.match(client.ask('dure.get b{t}'), /second.*first/s);
+  });
+});
+
+describe('MSET in a pipeline', () => {
+  it('is not overtaken by a later SET', () => {
+    const { client } = scene();
+    assert.equal(
+      client.ask('set a{t} 1', 'mset a{t} 2 b{t} 2', 'set b{t} 3', 'mget a{t} b{t}'),
+      '*2|$1|2|$1|3|',
+    );
+  });
+});
+
+describe('large commands', () => {
+  for (const policy of ['PA/EC', 'PC/EC'] as const) {
+    it(`work with more keys than one program takes, under ${policy}`, () => {
+      const { client } = scene({ policy });
+      const keys = Array.from({ length: GROUP_KEYS_MAX + 1 }, (_, at) => `k${at}`);
+      assert.equal(client.ask('select 1', ['mset', ...keys.flatMap((key) => [key, 'v'])]), '+OK|');
+      assert.ok(client.ask(['mget', ...keys]) === `*${keys.length}|${'$1|v|'.repeat(keys.length)}`);
+      assert.equal(client.ask(['del', ...keys]), `:${keys.length}|`);
+    });
+
+    it(`work with more bytes than one program takes, under ${policy}`, () => {
+      const { cluster, client } = scene({ policy });
+      const keys = Array.from({ length: 36 }, (_, at) => `k${at}{t}`);
+      const value = 'v'.repeat(250_000);
+      assert.equal(client.ask(['mset', ...keys.flatMap((key) => [key, value])]), '+OK|');
+      const answer = client.send(['mget', ...keys, ...keys, ...keys, ...keys]);
+      cluster.pump();
+      assert.deepEqual(
+        (answer.reply as Uint8Array[]).map(({ length }) => length),
+        new Array(144).fill(250_000),
+      );
+    });
+  }
+
+  it('get more time than a request for one key', () => {
+    const { cluster, coordinator, second, client } = scene();
+    const answer = client.send([
+      'mset',
+      ...Array.from({ length: 1000 }, (_, at) => [`k${at}{t}`, 'v']).flat(),
+    ]);
+    cluster.hold(coordinator, second);
+    cluster.pump();
+    const { clock, node } = cluster.seat(second);
+    clock.monotonicMs += 1001;
+    node.tick();
+    cluster.releaseAll();
+    cluster.pump();
+    assert.equal(shown(answer), '+OK|');
+  });
+});
+
+describe('when nodes fail', () => {
+  for (const policy of ['PA/EC', 'PC/EC'] as const) {
+    it(`MGET is answered though the coordinator dies under it, under ${policy}`, () => {
+      const { cluster, coordinator, client } = scene({ policy });
+      client.ask('mset a{t} 1 b{t} 2');
+      const answer = client.send('mget a{t} b{t}');
+      cluster.kill(coordinator);
+      cluster.pump();
+      assert.equal(shown(answer), '*2|$1|1|$1|2|');
+    });
+  }
+
+  it('R=1 reads the own replica without a message, and W=1 writes on a lone node', () => {
+    const { cluster, coordinator, third, client } = scene({ policy: 'PA/EL' });
+    client.ask('mset a{t} 1 b{t} 2', 'sadd c{t} x');
+    assert.equal(shown(client.send('mget a{t} b{t}')), '*2|$1|1|$1|2|');
+    assert.equal(shown(client.send('sunion c{t} d{t}')), '*1|$1|x|');
+    for (const id of [coordinator, third]) cluster.kill(id);
+    assert.equal(client.ask('mset a{t} 3 b{t} 4', 'mget a{t} b{t}'), '*2|$1|3|$1|4|');
+  });
+
+  it('MSET needs no read quorum', () => {
+    const { cluster, third, client } = scene({ policy: { r: 3, w: 1, strict: false } });
+    cluster.kill(third);
+    assert.equal(client.ask('mset a{t} 1 b{t} 2'), '+OK|');
+  });
+});
