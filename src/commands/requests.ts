@@ -211,7 +211,9 @@ export function gather<T>(
     }
     beginning = false;
     if (ended < begun || call.replied) return;
-    if (errors.length > 0) call.reply(errorOfParts(errors, ended, keys.length));
+    // A read has applied nothing, however many of its parts succeeded.
+    if (errors.length > 0)
+      call.reply(errorOfParts(errors, call.mode === 'read' ? errors.length : ended, keys.length));
     else if (ended === keys.length) then(results);
   };
   begin();

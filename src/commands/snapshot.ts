@@ -37,10 +37,13 @@ export function readSnapshot(call: Call, byKey: Handler): void {
     // A program does not report when values expire, and a client that caches them must be notified of that.
     if (call.session.tracking !== undefined) for (const key of keys) node.read(key, silent(call), () => {});
     sendProgram([call], (error, replies) => {
-      if (error !== undefined) readValidated(call, byKey);
+      // A coordinator of an earlier release answers UNKNOWN to a read of which only some keys failed.
+      const [reply] = replies;
+      if (error !== undefined || (reply instanceof ErrorReply && reply.code === 'UNKNOWN'))
+        readValidated(call, byKey);
       else {
-        countLookups(call, replies[0]!);
-        call.reply(replies[0]!);
+        countLookups(call, reply!);
+        call.reply(reply!);
       }
     });
   }

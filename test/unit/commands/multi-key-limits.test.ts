@@ -107,6 +107,25 @@ describe('keys of several slots or policies', () => {
   });
 });
 
+describe('MGET at the coordinator', () => {
+  it('answers SIBLINGS, not UNKNOWN, if its second key has several values', () => {
+    const policy = { ...POLICY_PRESETS['PA/EC'], conflicts: 'siblings', siblingsRead: 'error' } as const;
+    const { client } = scene({ policy });
+    client.ask('set a{t} 1', 'set b{t} 1', 'set b{t} 2');
+    assert.match(client.ask('mget a{t} b{t}'), /^-SIBLINGS /);
+    assert.match(client.ask('multi', 'mget a{t} b{t}', 'exec'), /^\*1\|-SIBLINGS /);
+  });
+
+  it('counts hits and misses, and notifies a caching client of expiry', () => {
+    const { cluster, client, other } = scene();
+    other.ask('set a{t} 1 px 50');
+    client.ask('hello 3', 'client tracking on', 'mget a{t} b{t}');
+    assert.match(client.ask('info stats'), /keyspace_hits:1\|keyspace_misses:1\|/);
+    cluster.advance(300);
+    assert.deepEqual(client.client.messages, ['>2|$10|invalidate|*1|$4|a{t}|']);
+  });
+});
+
 describe('MSET in a pipeline', () => {
   it('is not overtaken by a later SET', () => {
     const { client } = scene();
