@@ -7,7 +7,7 @@ import { type ErrorReply, MapReply, OK, PONG, RESET } from '../resp/value.ts';
 import { DATABASE_COUNT } from '../ring/databases.ts';
 import { DEFAULT_USER } from '../users/account.ts';
 import { clampedIntegerOf, integer32Of, isWord, refuse, syntaxError } from './arguments.ts';
-import { setName } from './client.ts';
+import { checkName, setName } from './client.ts';
 import type { Call, HandlerTable } from './command.ts';
 import { noteDenial } from './permission.ts';
 import { onlyListens } from './pubsub.ts';
@@ -53,19 +53,25 @@ function hello(call: Call): void {
   const { args, session } = call;
   const version = args.length > 1 ? clampedIntegerOf(args[1]!, errorVersionText) : session.protocol;
   if (version !== 2 && version !== 3) refuse(ERROR_PROTOCOL_VERSION);
+  // All options are checked before any takes effect.
+  let login: readonly [user: Uint8Array, password: Uint8Array] | undefined;
+  let name: Uint8Array | undefined;
   for (let at = 2; at < args.length; at++) {
     const more = args.length - 1 - at;
     if (isWord(args[at]!, 'AUTH') && more >= 2) {
-      const error = authenticate(call, byteString(args[at + 1]!), args[at + 2]!);
-      if (error !== undefined) refuse(error);
+      login = [args[at + 1]!, args[at + 2]!];
       at += 2;
     } else if (isWord(args[at]!, 'SETNAME') && more >= 1) {
-      setName(session, args[++at]!);
+      name = args[++at]!;
+      checkName(name);
     } else {
       refuse(errorReply(`ERR Syntax error in HELLO option '${utf8Text(args[at]!)}'`));
     }
   }
+  const error = login === undefined ? undefined : authenticate(call, byteString(login[0]), login[1]);
+  if (error !== undefined) refuse(error);
   if (!session.authenticated) refuse(errorHelloAuth);
+  if (name !== undefined) setName(session, name);
   session.protocol = version;
   call.reply(welcome(session));
 }

@@ -92,6 +92,7 @@ export class Dispatcher implements CallRunner {
       audit,
       statistics: new Statistics(table.all.length),
     };
+    scripts.server = this.context;
     this.#with = table.findFull('dure.with')!;
     this.waiting = new WaitingClients(node, facts);
     this.#notes = new CallNotes(this.statistics, () => node.wall());

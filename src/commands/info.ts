@@ -276,7 +276,9 @@ function info(call: Call): void {
     if (keyspace !== undefined) parts.push(sectionText('Keyspace', keyspaceFields(keyspace)));
     call.reply(new VerbatimReply(parts.join('\r\n')));
   };
-  if (asked.has('keyspace') || isAll || isUsual) findKeyspace(call, asked.has('keyspace'), reply);
+  // Counting keys takes a round trip, for which a script cannot wait.
+  if (call.context.outbox !== undefined) reply();
+  else if (asked.has('keyspace') || isAll || isUsual) findKeyspace(call, asked.has('keyspace'), reply);
   else reply();
 }
 

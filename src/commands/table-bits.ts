@@ -15,7 +15,7 @@ export const BITS_COMMANDS: readonly CommandSpec[] = [
     since: '6.0.0',
     summary: 'Perform arbitrary bitfield integer operations on strings. Read-only variant of BITFIELD',
     complexity: 'O(1) for each subcommand specified',
-    syntax: 'key [encoding_offset=GET encoding offset]...',
+    syntax: 'key [get-block=GET encoding offset]...',
     order: 'read',
   },
   {
@@ -28,7 +28,7 @@ export const BITS_COMMANDS: readonly CommandSpec[] = [
     since: '2.8.7',
     summary: 'Find first bit set or clear in a string',
     complexity: 'O(N)',
-    syntax: 'key bit:integer [index=start [end_index=end [index_unit=BYTE|BIT]]]',
+    syntax: 'key bit:integer [range=start [end-unit-block=end [unit=BYTE|BIT]]]',
     order: 'read',
   },
   {
@@ -54,7 +54,7 @@ export const BITS_COMMANDS: readonly CommandSpec[] = [
     since: '2.6.0',
     summary: 'Count set bits in a string',
     complexity: 'O(N)',
-    syntax: 'key [index=start end [index_unit=BYTE|BIT]]',
+    syntax: 'key [range=start end [unit=BYTE|BIT]]',
     order: 'read',
   },
   {
@@ -67,7 +67,7 @@ export const BITS_COMMANDS: readonly CommandSpec[] = [
     since: '2.6.0',
     summary: 'Perform bitwise operations between strings',
     complexity: 'O(N)',
-    syntax: 'operation destkey:key key...',
+    syntax: '(operation=AND|OR|XOR|NOT) destkey:key key...',
     order: 'update',
   },
   {
@@ -94,7 +94,7 @@ export const BITS_COMMANDS: readonly CommandSpec[] = [
     summary: 'Perform arbitrary bitfield integer operations on strings',
     complexity: 'O(1) for each subcommand specified',
     syntax:
-      'key [operation=encoding offset|[wrap_sat_fail=OVERFLOW WRAP|SAT|FAIL] (write_operation=encoding offset value:integer|encoding offset increment)]...',
+      'key [operation=(get-block=GET encoding offset)|(write=[overflow-block=OVERFLOW WRAP|SAT|FAIL] (write-operation=(set-block=SET encoding offset value:integer)|(incrby-block=INCRBY encoding offset increment)))]...',
     order: 'update',
   },
 ];

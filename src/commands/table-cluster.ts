@@ -23,7 +23,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       {
         name: 'slots',
         arity: 2,
-        flags: 'stale',
+        flags: 'loading stale',
         tips: 'nondeterministic_output',
         categories: 'slow',
         group: 'cluster',
@@ -38,7 +38,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
       {
         name: 'shards',
         arity: 2,
-        flags: 'stale',
+        flags: 'loading stale',
         tips: 'nondeterministic_output',
         categories: 'slow',
         group: 'cluster',
@@ -95,6 +95,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         name: 'myshardid',
         arity: 2,
         flags: 'stale',
+        tips: 'nondeterministic_output',
         categories: 'slow',
         group: 'cluster',
         since: '7.2.0',

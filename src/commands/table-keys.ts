@@ -396,7 +396,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'wait',
     arity: 3,
-    flags: 'noscript',
+    flags: '',
     tips: 'request_policy:all_shards response_policy:agg_min',
     categories: 'slow connection',
     group: 'generic',

@@ -26,7 +26,7 @@ export const SORT_COMMANDS: readonly CommandSpec[] = [
     summary: 'Sort the elements of a list, set or sorted set',
     complexity,
     syntax:
-      'key [BY pattern] [offset_count=LIMIT offset count] [GET pattern]... [order=ASC|DESC] [ALPHA] [STORE destination]',
+      'key [by-pattern=BY pattern] [limit=LIMIT offset count] [get-pattern=GET pattern]... [order=ASC|DESC] [sorting=ALPHA] [STORE destination]',
     order: 'update',
     differs: `${differs} Atomic if all keys lie in one slot (the hash tag of a pattern stands before its star) and elements times patterns are at most 5,000. Otherwise the keys are read one by one, and the result is stored afterwards.`,
   },
@@ -40,7 +40,8 @@ export const SORT_COMMANDS: readonly CommandSpec[] = [
     since: '7.0.0',
     summary: 'Sort the elements of a list, set or sorted set, and store nothing',
     complexity,
-    syntax: 'key [BY pattern] [offset_count=LIMIT offset count] [GET pattern]... [order=ASC|DESC] [ALPHA]',
+    syntax:
+      'key [by-pattern=BY pattern] [limit=LIMIT offset count] [get-pattern=GET pattern]... [order=ASC|DESC] [sorting=ALPHA]',
     order: 'read',
     differs,
   },

@@ -146,7 +146,7 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     since: '1.0.1',
     summary: 'Set multiple keys to multiple values',
     complexity: 'O(N) where N is the number of keys to set',
-    syntax: '(key_value=key value)...',
+    syntax: '(data=key value)...',
     order: 'write',
     differs:
       'Keys of one slot are written atomically ([limits](transactions.md#commands-of-several-keys)); others may see one slot before another. A pair over the limit is refused before anything is written; if only some keys fail the answer is `UNKNOWN`.',
@@ -155,14 +155,13 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     name: 'msetnx',
     arity: -3,
     flags: 'write denyoom',
-    tips: 'request_policy:multi_shard response_policy:agg_min',
     keys: { first: 1, last: -1, step: 2, flags: 'OW insert' },
     categories: 'write string slow',
     group: 'string',
     since: '1.0.1',
     summary: 'Set multiple keys to multiple values, only if none of the keys exist',
     complexity: 'O(N) where N is the number of keys to set',
-    syntax: '(key_value=key value)...',
+    syntax: '(data=key value)...',
     order: 'update',
     differs:
       'Atomic within a slot. Across slots it is not: if no key is there, each is set only if it is not there; if another client was quicker with one of them, those set are deleted again, if unchanged, and the answer is 0. In between others see some of them.',
@@ -311,7 +310,7 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     since: '7.0.0',
     summary: 'Find the longest common subsequence',
     complexity: 'O(N*M) where N and M are the lengths of the strings',
-    syntax: 'key1:key key2:key [LEN] [IDX] [MINMATCHLEN len:integer] [WITHMATCHLEN]',
+    syntax: 'key1:key key2:key [LEN] [IDX] [min-match-len=MINMATCHLEN len:integer] [WITHMATCHLEN]',
     order: 'read',
     differs:
       'The lengths of the strings may multiply to 33,554,432 (5,792 each): a node answers nobody while it compares them.',
