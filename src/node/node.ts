@@ -146,6 +146,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
           this.#scans.rowChanged(rowKey);
           if (this.tracking.isWanted) this.tracking.rowChanged(rowKey, isDeleted);
           this.#events.rowChanged(rowKey);
+          this.#requests.rowChanged(rowKey);
           if (this.pubsub.hasNodeTopics) this.pubsub.rowChanged(rowKey);
         },
         partChanged: (rowKey, isLost) => this.#context.collections.partChanged(rowKey, isLost),

@@ -5,6 +5,7 @@
  * or those that can find too few others: it may see nodes that they do not.
  */
 
+import type { RowKey } from '../../rows/key.ts';
 import type { NodeContext } from '../shared/context.ts';
 import type { StrictSlots } from '../strict/strict-slots.ts';
 import { Admission } from './admission.ts';
@@ -41,6 +42,11 @@ export class Requests {
   turnEnded(): void {
     this.reads.turnEnded();
     this.#rounds.turnEnded();
+  }
+
+  /** Told of every row that changes in storage. */
+  rowChanged(rowKey: RowKey): void {
+    this.#rounds.deferred.rowChanged(rowKey);
   }
 
   tick(now: number): void {

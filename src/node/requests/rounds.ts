@@ -23,10 +23,11 @@ import type { NodeContext } from '../shared/context.ts';
 import { deadlineError } from '../shared/context.ts';
 import { ServedByOther } from '../shared/served-by-other.ts';
 import type { StrictSlots } from '../strict/strict-slots.ts';
+import { DeferredDeletes } from './deferred-deletes.ts';
 import { LedPath } from './led-path.ts';
 import { QuorumPath } from './quorum-path.ts';
 import { openParts, outcomeOfAll, type RoundPath } from './round-path.ts';
-import { needsAllOwners, needsTombstone, OwnersFlight } from './unseen-rows.ts';
+import { needsAllOwners, needsDeferral, needsTombstone, OwnersFlight } from './unseen-rows.ts';
 import { KeyState, type Outcome, ProgramView } from './view.ts';
 
 /** A program that waits for its round. */
@@ -72,12 +73,14 @@ export class Rounds {
   #ready: SlotQueue[] = [];
   /** Programs that are not answered yet, those of rounds under way included. */
   waiting = 0;
+  readonly deferred: DeferredDeletes;
 
   /** @param wake asks for the end of the turn */
   constructor(context: NodeContext, strict: StrictSlots, wake: () => void) {
     this.#context = context;
     this.#strict = strict;
     this.#wake = wake;
+    this.deferred = new DeferredDeletes(context);
   }
 
   enqueue(slot: number, isLed: boolean, program: QueuedProgram): void {
@@ -118,6 +121,7 @@ export class Rounds {
 
   /** Who takes part in a round that takes its time, or waits behind it, is answered when its own time is up. */
   tick(now: number): void {
+    this.deferred.tick();
     this.#queues = youngCopy(this.#queues);
     for (const queue of this.#queues.values()) {
       queue.round?.expire(now);
@@ -146,8 +150,12 @@ export class Rounds {
       ended([]);
       return;
     }
-    const answer: UpdateAnswer = (program, error, reply, progress) => {
+    const answer: UpdateAnswer = (program, error, reply, progress, deletedUnseen) => {
       this.waiting--;
+      if (deletedUnseen !== undefined) {
+        for (const state of deletedUnseen)
+          if (needsDeferral(this.#context, state)) this.deferred.add(state.rowKey);
+      }
       program.done(error, reply, progress);
     };
     let deadline = 0;
@@ -202,6 +210,8 @@ type UpdateAnswer = (
   error: CodedError | undefined,
   reply: UpdateReply,
   progress?: WriteProgress,
+  /** Of a program that succeeded: see `ProgramView.deletedUnseen`. */
+  deletedUnseen?: readonly KeyState[],
 ) => void;
 
 /** A program that ran, and waits for the keys it touched to be written. */
@@ -276,8 +286,9 @@ class Round {
     error: CodedError | undefined,
     reply: UpdateReply,
     progress?: WriteProgress,
+    deletedUnseen?: readonly KeyState[],
   ): void {
-    if (!this.#expired?.has(program)) this.#answer(program, error, reply, progress);
+    if (!this.#expired?.has(program)) this.#answer(program, error, reply, progress, deletedUnseen);
   }
 
   #left(programs: readonly QueuedProgram[]): readonly QueuedProgram[] {
@@ -474,7 +485,7 @@ class Round {
       const { error, progress } = outcomeOfAll(own, hasWritten);
       // A reply that saw an earlier write of this round stands or falls with it.
       if (error !== undefined) this.#answerOne(program, error, null);
-      else this.#answerOne(program, undefined, reply, hasWritten ? progress : undefined);
+      else this.#answerOne(program, undefined, reply, hasWritten ? progress : undefined, view.deletedUnseen);
     }
     this.#ended(this.#left(this.#unserved));
   }

@@ -3,7 +3,8 @@
  *
  * A delete that finds no key writes nothing, so it is lost if the key is on a replica that was not asked. That can happen where R+W<=N,
  * where fallback nodes acknowledged the write, and where replicas evict rows independently. Writing a tombstone for every absent key
- * would fill storage and abort WATCH. Instead the round asks all owners, and writes one only if too many of them do not answer.
+ * would fill storage and abort WATCH. Instead the round asks all owners. If some do not answer, storage that evicts gets a tombstone
+ * all the same, and elsewhere the delete is deferred (`deferred-deletes.ts`).
  */
 
 import { isSerial, quorumOf } from '../../coordinator/policy.ts';
@@ -11,7 +12,6 @@ import type { NodeId } from '../../ports/transport.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import { mergeRows } from '../../rows/merge.ts';
 import { isRowIntact, isRowLive, type Row, rowStamp, STAMP_NONE } from '../../rows/row.ts';
-import { isSiblingsRow } from '../../rows/siblings.ts';
 import { writeRead } from '../../wire/messages.ts';
 import type { Link } from '../peers/links.ts';
 import { type NodeContext, observeStamp } from '../shared/context.ts';
@@ -40,15 +40,17 @@ export function needsAllOwners(context: NodeContext, state: KeyState): boolean {
 
 /** Whether the delete of a key that no replica showed must leave a tombstone. */
 export function needsTombstone(context: NodeContext, state: KeyState): boolean {
-  if (!state.isDeletedUnseen || state.written !== undefined) return false;
-  const { n, replica, topology, links, plans, self } = context;
-  const { policy, row, ownersUnheard } = state;
+  if (!state.isDeletedUnseen || state.written !== undefined || !context.replica.evicts) return false;
   // The leader of a linearizable key asks no further replicas.
-  if (isSerial(policy, n)) return replica.evicts && mayBeUnseen(context, state);
-  if (ownersUnheard === undefined) return false;
-  // A delete of siblings or of a collection removes only the values that it has seen.
-  if (isSiblingsPolicy(policy) || (row !== undefined && isSiblingsRow(row))) return false;
-  if (replica.evicts && ownersUnheard > 0) return true;
+  if (isSerial(state.policy, context.n)) return mayBeUnseen(context, state);
+  return (state.ownersUnheard ?? 0) > 0 && !isSiblingsPolicy(state.policy);
+}
+
+/** Whether the delete of a key that no replica showed must be deferred: so many nodes are silent that they may have acknowledged a write. */
+export function needsDeferral(context: NodeContext, state: KeyState): boolean {
+  const { n, topology, links, plans, self } = context;
+  const { policy, ownersUnheard } = state;
+  if (ownersUnheard === undefined || state.written !== undefined || isSiblingsPolicy(policy)) return false;
   const { replicas } = plans.of(rowKeySlot(state.rowKey));
   const mayHoldHint = (id: NodeId): boolean => id !== self && !replicas.includes(id) && !links.isLive(id);
   const fallbacks = policy.strict ? 0 : topology.members.filter(({ id }) => mayHoldHint(id)).length;

@@ -197,7 +197,7 @@ export class ProgramView implements KeysView {
   #written: Map<KeyState, Written> | undefined = undefined;
   #opened: Map<KeyState, Opened> | undefined = undefined;
   /** Keys that it deleted and had found absent. */
-  #deletedUnseen: KeyState[] | undefined = undefined;
+  deletedUnseen: KeyState[] | undefined = undefined;
   /** Keys it looked at or wrote. */
   readonly touched: Set<KeyState> = new Set();
   /** Bytes of the keys and values it wrote, those it wrote over included. */
@@ -318,8 +318,8 @@ export class ProgramView implements KeysView {
     const context = this.#context;
     const state = this.#state(key, true);
     if (given === BODY_DELETE_UNSEEN) {
-      this.#deletedUnseen ??= [];
-      this.#deletedUnseen.push(state);
+      this.deletedUnseen ??= [];
+      this.deletedUnseen.push(state);
       return;
     }
     const tooLarge = pairError(key, given, context.limits.pairBytesMax);
@@ -371,8 +371,8 @@ export class ProgramView implements KeysView {
       if (isChanged(opened) && opened.collection.isCollection && !areUpgraded(this.#context))
         throw collectionsUnknown();
     }
-    if (this.#deletedUnseen !== undefined)
-      for (const state of this.#deletedUnseen) state.isDeletedUnseen = true;
+    if (this.deletedUnseen !== undefined)
+      for (const state of this.deletedUnseen) state.isDeletedUnseen = true;
     this.hasWritten = this.#written !== undefined;
     if (this.#written !== undefined) for (const [state, written] of this.#written) state.written = written;
     if (this.#opened === undefined) return;

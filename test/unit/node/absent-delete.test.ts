@@ -70,7 +70,7 @@ class Replicas {
   assertGone(): void {
     const { cluster } = this;
     cluster.healAll();
-    cluster.release(this.owners[0]!, this.last);
+    cluster.releaseAll();
     cluster.advance(3000, 50);
     const holders = cluster.ids.filter((id) =>
       isRowLive(cluster.stored(id, key), cluster.seat(id).clock.wallMs),
@@ -112,24 +112,6 @@ for (const [setting, policy, evicts] of [
   ['R=1 W=1', single, false],
 ] as const) {
   describe(`in ${setting}`, () => {
-    it('a delete reaches the only holder after a network partition', () => {
-      const replicas = new Replicas(policy, evicts);
-      replicas.cluster.mustWrite(replicas.last, key, 'old');
-      replicas.leaveOnLast();
-      replicas.cluster.isolate(replicas.last);
-      assert.equal(replicas.run('del'), 0);
-      replicas.assertGone();
-    });
-
-    it('a delete reaches the only holder without waiting for it, if it is slow', () => {
-      const replicas = new Replicas(policy, evicts);
-      replicas.cluster.mustWrite(replicas.last, key, 'old');
-      replicas.leaveOnLast();
-      replicas.cluster.hold(replicas.owners[0]!, replicas.last);
-      assert.equal(replicas.run('del'), 0);
-      replicas.assertGone();
-    });
-
     it('a delete of a key that no replica holds stores nothing', () => {
       const replicas = new Replicas(policy, evicts);
       for (const [operation, ...args] of Object.values(deletes)) replicas.run(operation, ...args);
@@ -169,8 +151,8 @@ it('a delete reaches a write that only fallback nodes acknowledged', () => {
   }
   cluster.advance(3000, 50);
   cluster.mustWrite(fallbacks[0]!, key, 'old');
-  cluster.advance(100, 50);
   assert.equal(replicas.run('del'), 0);
+  cluster.advance(1000, 50);
   replicas.assertGone();
 });
 
@@ -186,3 +168,68 @@ for (const [name, policy] of Object.entries({ quorum, linearizable })) {
     replicas.assertGone();
   });
 }
+
+describe('a delete in a cache reaches the only holder', () => {
+  for (const fault of ['cut', 'hold'] as const) {
+    it(fault === 'cut' ? 'after a network partition' : 'without waiting for it, if it is slow', () => {
+      const replicas = new Replicas(quorum, true);
+      replicas.cluster.mustWrite(replicas.last, key, 'old');
+      replicas.leaveOnLast();
+      replicas.cluster[fault](replicas.owners[0]!, replicas.last);
+      assert.equal(replicas.run('del'), 0);
+      replicas.assertGone();
+    });
+  }
+});
+
+describe('a delete under R=1 W=1 that cannot reach the last replica', () => {
+  function partitioned(): Replicas {
+    const replicas = new Replicas(single, false);
+    replicas.cluster.isolate(replicas.last);
+    replicas.cluster.advance(2000, 50);
+    return replicas;
+  }
+
+  function readAfterHealing({ cluster }: Replicas): (string | undefined)[] {
+    cluster.healAll();
+    cluster.advance(3000, 50);
+    return cluster.ids.map((id) => cluster.mustRead(id, key));
+  }
+
+  it('stores nothing, and removes an earlier string when that arrives', () => {
+    const replicas = partitioned();
+    replicas.cluster.mustWrite(replicas.last, key, 'old');
+    replicas.cluster.advance(10);
+    assert.equal(replicas.run('del'), 0);
+    replicas.cluster.advance(1000, 50);
+    for (const id of replicas.owners.slice(0, 2)) assert.equal(replicas.cluster.stored(id, key), undefined);
+    replicas.assertGone();
+  });
+
+  it('leaves a later string', () => {
+    const replicas = partitioned();
+    replicas.run('del');
+    replicas.cluster.advance(1000, 50);
+    replicas.cluster.mustWrite(replicas.last, key, 'new');
+    assert.deepEqual(readAfterHealing(replicas), ['new', 'new', 'new']);
+  });
+
+  it('leaves a string that a node with a slower clock writes right afterwards', () => {
+    const replicas = partitioned();
+    replicas.cluster.seat(replicas.owners[1]!).clock.wallMs -= 200;
+    replicas.cluster.advance(1000, 50);
+    replicas.run('del');
+    replicas.cluster.mustWrite(replicas.owners[1]!, key, 'new');
+    assert.deepEqual(readAfterHealing(replicas), ['new', 'new', 'new']);
+  });
+
+  it('leaves the fields of a collection that it has not seen', () => {
+    const replicas = partitioned();
+    replicas.cluster.update(replicas.last, key, 'edit', [key, '+a']);
+    replicas.cluster.advance(1000, 50);
+    assert.equal(replicas.run('del'), 0);
+    replicas.cluster.healAll();
+    replicas.cluster.advance(3000, 50);
+    assert.equal(replicas.run('edit', key), '1 a');
+  });
+});
