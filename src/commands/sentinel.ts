@@ -4,7 +4,8 @@
  *
  * Here every node takes writes, and there is nothing to watch or to fail over. So the node that is asked names
  * itself: it is alive, for it answers. A client that loses its node asks the next one it knows, which SENTINEL
- * SENTINELS told it, and goes on there at once. The name to ask for is that of the cluster.
+ * SENTINELS told it, and goes on there at once. The name to ask for is that of the cluster. Clients that do not ask
+ * again by themselves are notified by `sentinel-events.ts`.
  */
 
 import type { MemberView } from '../node/api/api.ts';
@@ -14,6 +15,7 @@ import { MapReply, NULL_ARRAY, type RespValue, SimpleString } from '../resp/valu
 import { refuse } from './arguments.ts';
 import type { Call, HandlerTable } from './command.ts';
 import { errorReply } from './replies.ts';
+import { successorOf } from './sentinel-events.ts';
 
 const errorName = errorReply('ERR No such master with that name');
 
@@ -24,10 +26,9 @@ function reachable({ node }: Call): readonly MemberView[] {
 
 /** This node, or another one while it sends its clients away. */
 function master(call: Call): MemberView | undefined {
-  const members = reachable(call);
-  const own = members.find(({ id }) => id === call.node.id);
+  const own = reachable(call).find(({ id }) => id === call.node.id);
   if (own !== undefined && !call.context.facts.isDraining) return own;
-  return members.find(({ id, live }) => live && id !== call.node.id);
+  return successorOf(call.context);
 }
 
 /** The fields of Redis that have a meaning here; numbers are text, as there. */

@@ -16,7 +16,7 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
     complexity: 'Depends on subcommand',
     syntax: '',
     differs:
-      'Every node answers, on the port of the data. A plain client that is given nodes as its Sentinels, even one, goes on at another when its own is gone. Events are not published, since there is no failover to tell of.',
+      'Every node answers, on the port of the data. A plain client that is given nodes as its Sentinels, even one, goes on at another when its own is gone. When a member dies, leaves or drains, each node publishes `+switch-master` to its own subscribers, naming the first available member by id. No other event is published.',
     subcommands: [
       {
         name: 'get-master-addr-by-name',

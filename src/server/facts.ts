@@ -55,6 +55,7 @@ export class ProcessFacts implements ServerFacts {
   #server: ServerView | undefined;
   #checks: (() => boolean)[] = [];
   #poller: NodeJS.Timeout | undefined;
+  readonly #repeated: NodeJS.Timeout[] = [];
 
   constructor(options: ProcessFactsOptions) {
     this.#options = options;
@@ -122,8 +123,14 @@ export class ProcessFacts implements ServerFacts {
     this.#poller ??= setInterval(() => this.#runChecks(), pollIntervalMs);
   }
 
-  /** Ends the timer; checks that still wait are forgotten. */
+  /** Calls `act` at an interval until `close`. For work that never ends, which `poll` would do too often. */
+  repeat(intervalMs: number, act: () => void): void {
+    this.#repeated.push(setInterval(act, intervalMs).unref());
+  }
+
+  /** Ends the timers; checks that still wait are forgotten. */
   close(): void {
+    for (const timer of this.#repeated) clearInterval(timer);
     this.#checks = [];
     clearInterval(this.#poller);
     this.#poller = undefined;

@@ -2,7 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { fakeServer } from '../../support/fake-facts.ts';
+import { SentinelEvents } from '../../../src/commands/sentinel-events.ts';
+import { FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 
 /** Members with ports of their own. */
@@ -52,5 +53,66 @@ describe('SENTINEL', () => {
     assert.match(client.ask('sentinel ckquorum fake'), /^\+OK 2 usable Sentinels/);
     node.dead.add('n2');
     assert.match(client.ask('sentinel ckquorum fake'), /^-NOQUORUM 1 usable Sentinels/);
+  });
+});
+
+describe('+switch-master', () => {
+  /** A node with a subscriber such as Jedis. `heard` lets time pass, ticks, and returns the new messages. */
+  function watched(node: FakeNode = new Node()) {
+    const server = fakeServer(node);
+    const events = new SentinelEvents(server.dispatcher.context);
+    server.client.ask('subscribe +switch-master');
+    const heard = (afterMs = 500): string[] => {
+      node.now += afterMs;
+      events.tick();
+      return server.client.messages.splice(0).map((message) => message.split('|').at(-2)!);
+    };
+    assert.deepEqual(heard(), []);
+    return { ...server, node, heard };
+  }
+
+  it('is published once when a member dies, and not when it returns', () => {
+    const { node, heard, dispatcher, facts } = watched();
+    const [lettuce, other] = [new FakeClient(dispatcher, facts), new FakeClient(dispatcher, facts)];
+    lettuce.ask('psubscribe *');
+    other.ask('psubscribe news*');
+    for (let round = 0; round < 2; round++) {
+      node.dead.add('n2');
+      assert.deepEqual(heard(), ['fake 127.0.0.1 6372 127.0.0.1 6371']);
+      assert.deepEqual(heard(), []);
+      node.dead.clear();
+      assert.deepEqual(heard(), []);
+    }
+    assert.equal(lettuce.messages.length, 2);
+    assert.match(lettuce.messages[0]!, /pmessage\|\$1\|\*\|\$14\|\+switch-master\|/);
+    assert.deepEqual(other.messages, []);
+  });
+
+  it('is not published for a connection that is opened again at once', () => {
+    const { node, heard } = watched();
+    node.dead.add('n2');
+    assert.deepEqual(heard(450), []);
+    node.dead.clear();
+    assert.deepEqual(heard(), []);
+  });
+
+  it('sends the clients of a draining node to a member that lives', () => {
+    const { node, heard, facts, dispatcher, client } = watched();
+    const [pooled, other] = [new FakeClient(dispatcher, facts), new FakeClient(dispatcher, facts)];
+    other.ask('client setinfo lib-name ioredis');
+    node.dead.add('n2');
+    heard();
+    facts.isDraining = true;
+    assert.deepEqual(heard(0), ['fake 127.0.0.1 6371 127.0.0.1 6373']);
+    assert.deepEqual(heard(), []);
+    assert.deepEqual([pooled.closes, client.closes, other.closes], [['after-replies'], [], []]);
+  });
+
+  it('is held back by an isolated node until it reaches a majority', () => {
+    const { node, heard } = watched();
+    node.dead.add('n2').add('n3');
+    assert.deepEqual(heard(), []);
+    node.dead.delete('n3');
+    assert.deepEqual(heard(), ['fake 127.0.0.1 6372 127.0.0.1 6371']);
   });
 });
