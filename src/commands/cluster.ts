@@ -19,6 +19,7 @@ import { SLOT_COUNT, slotOf } from '../ring/slots.ts';
 import type { Table } from '../ring/table.ts';
 import { refuse } from './arguments.ts';
 import type { Call, HandlerTable } from './command.ts';
+import { asksAnotherForKeys, isGlide, noteSlotMap } from './glide.ts';
 import { errorReply } from './replies.ts';
 
 /** Other names and addresses of a node: a map in RESP3, an array in RESP2. There are none. */
@@ -59,6 +60,11 @@ export function primaryOf(call: Call, slot: number): NodeId | undefined {
   return servingOf(listed, members)[0]?.id;
 }
 
+/** Whether DBSIZE, KEYS and SCAN must answer as if this node had no keys (`glide.ts`). */
+export function isKeylessFor(call: Call): boolean {
+  return isGlide(call.session) && asksAnotherForKeys(call, primaryOf(call, 0) === call.node.id);
+}
+
 /** What was told last, and of which ring: cluster clients ask every few seconds, and all of them after a failure. */
 interface Told {
   readonly table: Table;
@@ -66,6 +72,8 @@ interface Told {
   readonly ranges: readonly SlotRange[];
   /** The answer to CLUSTER SLOTS. */
   readonly slots: readonly RespValue[];
+  /** The same without replicas; made on first use. */
+  primaries?: readonly RespValue[];
 }
 const toldBy: WeakMap<NodeApi, Told> = new WeakMap();
 
@@ -79,6 +87,19 @@ function toldOf(call: Call): Told {
   const told = { table, members, ranges, slots: keepEncoded(ranges.map(slotsReply)) };
   toldBy.set(call.node, told);
   return told;
+}
+
+function slots(call: Call): void {
+  const told = toldOf(call);
+  if (!isGlide(call.session)) {
+    call.reply(told.slots);
+    return;
+  }
+  noteSlotMap(call.session, told.ranges[0]!.nodes[0]!.id === call.node.id);
+  told.primaries ??= keepEncoded(
+    told.ranges.map((range) => slotsReply({ ...range, nodes: range.nodes.slice(0, 1) })),
+  );
+  call.reply(told.primaries);
 }
 
 function slotsReply({ from, to, nodes }: SlotRange): RespValue {
@@ -218,7 +239,7 @@ export const CLUSTER_HANDLERS: HandlerTable = {
   'cluster|slaves': replicas,
   'cluster|count-failure-reports': (call) => call.reply(memberNamed(call).live ? 0 : 1),
   'cluster|links': links,
-  'cluster|slots': (call) => call.reply(toldOf(call).slots),
+  'cluster|slots': slots,
   'cluster|shards': shards,
   'cluster|nodes': nodes,
   'cluster|info': info,

@@ -12,6 +12,7 @@ import type { NodeStatus } from '../node/api/status.ts';
 import { VerbatimReply } from '../resp/value.ts';
 import type { Call, CommandContext, HandlerTable } from './command.ts';
 import type { ServerFigures } from './facts.ts';
+import { noteInfo } from './glide.ts';
 import {
   type Field,
   hintsFields,
@@ -263,6 +264,7 @@ const sections: ReadonlyMap<string, Section> = new Map<string, Section>([
 ]);
 
 function info(call: Call): void {
+  noteInfo(call);
   const asked = new Set(call.args.slice(1).map((arg) => byteString(arg).toLowerCase()));
   const isUsual = asked.size === 0 || asked.has('default');
   const isAll = asked.has('all') || asked.has('everything');

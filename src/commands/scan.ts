@@ -17,6 +17,7 @@ import { parseSafeInteger } from '../resp/number.ts';
 import { databaseSlot, keyInDatabase } from '../ring/databases.ts';
 import { SLOT_COUNT, slotOf } from '../ring/slots.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
+import { isKeylessFor } from './cluster.ts';
 import type { Call, HandlerTable } from './command.ts';
 import { kindName } from './kinds.ts';
 import { errorReply } from './replies.ts';
@@ -64,7 +65,9 @@ function scan(call: Call): void {
   const cursor = call.args[1]!.length === 0 ? 0 : parseSafeInteger(call.args[1]!);
   if (cursor === undefined || cursor < 0) refuse(errorCursor);
   const { pattern, count, type } = scanOptionsOf(call.args);
-  if (cursor >= SLOT_COUNT * placesPerSlot) {
+  // A client that reads from replicas may scan only this node, which an older release showed it as a replica.
+  const isSkipped = cursor === 0 && !call.session.readOnly && isKeylessFor(call);
+  if (isSkipped || cursor >= SLOT_COUNT * placesPerSlot) {
     call.reply(['0', []]);
     return;
   }
@@ -122,6 +125,10 @@ function walk(
 
 function keys(call: Call): void {
   const pattern = patternOf(call.args[1]!);
+  if (isKeylessFor(call)) {
+    call.reply([]);
+    return;
+  }
   const all = matchesAll(pattern);
   const found: Uint8Array[] = [];
   walk(
@@ -169,7 +176,8 @@ function randomkey(call: Call): void {
 
 function dbsize(call: Call): void {
   const { context, requestOptions, session } = call;
-  if (session.database > 0) call.node.countDatabase(session.database, requestOptions, countReply(call));
+  if (isKeylessFor(call)) call.reply(0);
+  else if (session.database > 0) call.node.countDatabase(session.database, requestOptions, countReply(call));
   else context.statistics.keyCount.count(context, requestOptions, countReply(call));
 }
 
