@@ -39,23 +39,33 @@ export class TlsDoor {
       requestCert,
       rejectUnauthorized: requestCert,
       handshakeTimeout: patienceMs,
-      allowHalfOpen: true,
     });
     certificates.onChange((now) => this.#server.setSecureContext(now));
-    this.#server.on('secureConnection', serve);
-    this.#server.on('tlsClientError', (error, { remoteAddress }) => {
-      log.write('info', 'tls-client-refused', { address: remoteAddress ?? '', error: error.message });
+    this.#server.on('secureConnection', (socket) => {
+      socket.allowHalfOpen = true;
+      serve(socket);
+    });
+    this.#server.on('tlsClientError', (error, socket) => {
+      log.write('info', 'tls-client-refused', { address: socket.remoteAddress ?? '', error: error.message });
+      // After a handshake timeout Node.js leaves the socket open.
+      socket.destroy();
     });
   }
 
   /** Takes a client that has connected. */
   readonly accept: AcceptClient = (socket) => {
     hearFirst(socket, patienceMs, (isTls) => {
-      if (isTls) this.#server.emit('connection', socket);
+      if (isTls) this.#handshake(socket);
       else if (this.#options.isRequired && !isLoopback(socket.remoteAddress)) this.#refuse(socket);
       else this.#serve(socket);
     });
   };
+
+  #handshake(socket: Socket): void {
+    // A client that rejects the certificate hangs up during the handshake; the socket must close then.
+    socket.allowHalfOpen = false;
+    this.#server.emit('connection', socket);
+  }
 
   /** In the words of the Redis protocol: HTTP refuses by itself, request by request. */
   #refuse(socket: Socket): void {

@@ -83,6 +83,14 @@ describe('a port for TLS and plain text', () => {
     assert.equal(await answer(connect(port, '127.0.0.1'), ''), '');
   });
 
+  it('closes a connection whose client hangs up during the handshake', async () => {
+    const { port } = await open(false);
+    const socket = connect(port, '127.0.0.1').resume();
+    closers.push(() => socket.destroy());
+    socket.end(Uint8Array.of(22, 3, 1));
+    await until(() => socket.closed, 'the node closes its side');
+  });
+
   it('refuses plain text of other machines where TLS is required', async () => {
     const far = await open(true, undefined, '10.1.2.3');
     assert.match(await answer(connect(far.port, '127.0.0.1')), /^-ERR .* rediss:/);
