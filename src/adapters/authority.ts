@@ -44,6 +44,7 @@ import {
   Validity,
   Version,
 } from '@peculiar/asn1-x509';
+import { certificatesIn, expiryOf, pathOf, privateKeyIn, subjectOf } from './certificate-chain.ts';
 
 /** A certificate and its key, in PEM. */
 export interface Signed {
@@ -88,7 +89,13 @@ export function makeAuthority(clusterName: string): Signed {
     extension(id_ce_basicConstraints, new BasicConstraints({ cA: true, pathLenConstraint: 0 }), true),
     extension(id_ce_keyUsage, new KeyUsage(usage), true),
   ];
-  const wish = { issuer: name, subject: name, publicKey, days: authorityDays, extensions };
+  const wish = {
+    issuer: name,
+    subject: name,
+    publicKey,
+    until: Date.now() + authorityDays * dayMs,
+    extensions,
+  };
   return { cert: certificateOf(wish, createPrivateKey(key)), key };
 }
 
@@ -96,7 +103,7 @@ export function makeAuthority(clusterName: string): Signed {
  * A certificate that says who a node is, for both ends of a connection.
  * @param authority the first certificate counts, if there are several
  * @param publicKey of the node, in PEM
- * @param days until it expires; one day or more ago if negative
+ * @param days until it expires; one day or more ago if negative. It never outlasts the authority.
  * @throws Error for an authority or a key that cannot be used
  */
 export function signNode(
@@ -105,8 +112,15 @@ export function signNode(
   publicKey: string,
   days: number = nodeDays,
 ): string {
-  const own = new X509Certificate(authority.cert);
-  const signer = createPrivateKey(authority.key);
+  const [own, ...others] = certificatesIn(authority.cert, 'the file of the authority') as [X509Certificate];
+  const signer = privateKeyIn(authority.key, 'the key file of the authority');
+  const earliest = pathOf(own, others).reduce((a, b) => (expiryOf(b) < expiryOf(a) ? b : a));
+  if (expiryOf(earliest) <= Date.now()) {
+    throw new Error(
+      `the authority "${subjectOf(earliest)}" expired on ${earliest.validTo}, and must be replaced`,
+    );
+  }
+  const until = Math.min(Date.now() + days * dayMs, expiryOf(earliest));
   if (!own.checkPrivateKey(signer))
     throw new Error('the key of the authority does not go with its certificate');
   const { subject: issuer, extensions: itsOwn = [] } = AsnConvert.parse(own.raw, Certificate).tbsCertificate;
@@ -123,7 +137,7 @@ export function signNode(
     const of = new AuthorityKeyIdentifier({ keyIdentifier });
     extensions.push(extension(id_ce_authorityKeyIdentifier, of, false));
   }
-  const wish = { issuer, subject: nameOf(nodeId), publicKey: createPublicKey(publicKey), days, extensions };
+  const wish = { issuer, subject: nameOf(nodeId), publicKey: createPublicKey(publicKey), until, extensions };
   return certificateOf(wish, signer);
 }
 
@@ -131,11 +145,12 @@ interface Wish {
   readonly issuer: Name;
   readonly subject: Name;
   readonly publicKey: KeyObject;
-  readonly days: number;
+  /** Wall milliseconds. */
+  readonly until: number;
   readonly extensions: Extension[];
 }
 
-function certificateOf({ issuer, subject, publicKey, days, extensions }: Wish, signer: KeyObject): string {
+function certificateOf({ issuer, subject, publicKey, until, extensions }: Wish, signer: KeyObject): string {
   const [algorithm, hash] = signatures[signer.asymmetricKeyType ?? ''] ?? [];
   if (algorithm === undefined)
     throw new Error(`a key of the kind ${signer.asymmetricKeyType} cannot sign here`);
@@ -147,7 +162,6 @@ function certificateOf({ issuer, subject, publicKey, days, extensions }: Wish, s
   // A positive number, of which no octet is left out.
   serial[0] = (serial[0]! & 0x3f) | 0x40;
   const now = Date.now();
-  const until = now + days * dayMs;
   const tbsCertificate = new TBSCertificate({
     version: Version.v3,
     serialNumber: exact(serial),

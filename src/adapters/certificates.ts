@@ -3,16 +3,26 @@
  * no restart. Files that make no sense change nothing: the certificate of before stays in force, and operators are told.
  */
 
-import { X509Certificate } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { createSecureContext } from 'node:tls';
 import type { Log } from '../ports/log.ts';
+import {
+  certificatesIn,
+  expiredIssuer,
+  expiryOf,
+  privateKeyIn,
+  trustAnchors,
+  type Validity,
+  validitiesOf,
+} from './certificate-chain.ts';
 
 /** Where the files are: PEM, as `openssl` and Let's Encrypt write them. */
 export interface CertificateFiles {
   /** The certificate, and those between it and its authority. */
   readonly certificateFile: string;
   readonly keyFile: string;
+  /** Holds the authority that issued the certificate. Only its expiry is watched here. */
+  readonly authorityFile?: string | undefined;
   /** Whoever connects has to show a certificate that one of these authorities signed. */
   readonly clientAuthorityFile?: string | undefined;
 }
@@ -22,8 +32,10 @@ export interface Certificate {
   readonly cert: Buffer;
   readonly key: Buffer;
   readonly ca?: Buffer;
-  /** Wall milliseconds. */
+  /** The earliest expiry among `validities`, wall milliseconds. */
   readonly expiresAt: number;
+  /** Of every certificate in the files. */
+  readonly validities: readonly Validity[];
 }
 
 const lookEveryMs = 10_000;
@@ -35,6 +47,8 @@ export class Certificates {
   #now: Certificate;
   #timer: NodeJS.Timeout | undefined = undefined;
   #problem = '';
+  /** The expiries that were logged, each once as a warning and once as an alarm. */
+  #logged: ReadonlySet<string> = new Set();
 
   private constructor(files: CertificateFiles, now: Certificate, log: Log) {
     this.#files = files;
@@ -45,6 +59,7 @@ export class Certificates {
   /** @throws Error, in words, for files that cannot be used */
   static async open(files: CertificateFiles, log: Log, everyMs: number = lookEveryMs): Promise<Certificates> {
     const certificates = new Certificates(files, await read(files), log);
+    certificates.#logExpiries();
     certificates.#lookIn(everyMs);
     return certificates;
   }
@@ -72,10 +87,25 @@ export class Certificates {
     this.#timer = setTimeout(() => {
       const looked = this.#timer;
       void this.#look().then(() => {
+        this.#logExpiries();
         if (this.#timer === looked) this.#lookIn(everyMs);
       });
     }, everyMs);
     this.#timer.unref();
+  }
+
+  #logExpiries(): void {
+    const now = Date.now();
+    const logged = new Set<string>();
+    for (const { role, subject, file, expiresAt, warnsAt, isEssential } of this.#now.validities) {
+      if (now < warnsAt) continue;
+      const level = isEssential && now >= expiresAt ? 'alarm' : 'warn';
+      const fields = { role, subject, file, expiresAt: new Date(expiresAt).toISOString() };
+      const line = JSON.stringify([level, fields]);
+      if (!this.#logged.has(line)) this.#log.write(level, 'certificate-expires', fields);
+      logged.add(line);
+    }
+    this.#logged = logged;
   }
 
   async #look(): Promise<void> {
@@ -84,8 +114,8 @@ export class Certificates {
       this.#problem = '';
       const { cert, key, ca } = this.#now;
       const isSame = next.cert.equals(cert) && next.key.equals(key) && (next.ca ?? cert).equals(ca ?? cert);
-      if (isSame) return;
       this.#now = next;
+      if (isSame) return;
       const expiresAt = new Date(next.expiresAt).toISOString();
       this.#log.write('info', 'certificate-changed', { file: this.#files.certificateFile, expiresAt });
       for (const listener of this.#listeners) listener(next);
@@ -101,35 +131,41 @@ export class Certificates {
 }
 
 async function read(files: CertificateFiles): Promise<Certificate> {
-  const { certificateFile, keyFile, clientAuthorityFile } = files;
-  const [cert, key, ca] = await Promise.all([
+  const { certificateFile, keyFile, authorityFile, clientAuthorityFile } = files;
+  const authorityFiles = [...new Set([clientAuthorityFile, authorityFile])].filter(
+    (file) => file !== undefined,
+  );
+  const [cert, key, ...trusted] = await Promise.all([
     readFile(certificateFile),
     readFile(keyFile),
-    clientAuthorityFile === undefined ? undefined : readFile(clientAuthorityFile),
+    ...authorityFiles.map((file) => readFile(file)),
   ]);
-  const first = parsed(cert, certificateFile);
-  if (ca !== undefined) parsed(ca, clientAuthorityFile!);
-  const expiresAt = Date.parse(first.validTo);
-  if (expiresAt <= Date.now()) {
-    throw new Error(`the certificate in ${certificateFile} expired on ${first.validTo}`);
+  const own = { file: certificateFile, certificates: certificatesIn(cert, certificateFile) };
+  const authorities = authorityFiles.map((file, at) => ({
+    file,
+    certificates: certificatesIn(trusted[at]!, file),
+  }));
+  const validities = validitiesOf(own, authorities);
+  const leaf = own.certificates[0]!;
+  if (expiryOf(leaf) <= Date.now()) {
+    const issuer = expiredIssuer(validities);
+    const words = `the certificate in ${certificateFile} expired on ${leaf.validTo}`;
+    throw new Error(issuer === undefined ? words : `${issuer}, and ${words}`);
   }
-  const certificate = { cert, key, expiresAt, ...(ca === undefined ? {} : { ca }) };
+  // createSecureContext accepts a key of another type than the certificate's, and then fails every handshake. While both
+  // files are replaced, one may be there before the other.
+  if (!leaf.checkPrivateKey(privateKeyIn(key, keyFile))) {
+    throw new Error(`the key in ${keyFile} does not go with the certificate in ${certificateFile}`);
+  }
+  const context = {
+    cert,
+    key,
+    ...(clientAuthorityFile === undefined ? {} : { ca: trustAnchors(trusted[0]!) }),
+  };
   try {
-    createSecureContext(certificate);
+    createSecureContext(context);
   } catch (error) {
-    // While both are replaced one of them may be there before the other.
-    const { message } = error as Error;
-    throw new Error(
-      `the key in ${keyFile} does not go with the certificate in ${certificateFile}: ${message}`,
-    );
+    throw new Error(`OpenSSL refuses the certificate in ${certificateFile}: ${(error as Error).message}`);
   }
-  return certificate;
-}
-
-function parsed(pem: Buffer, file: string): X509Certificate {
-  try {
-    return new X509Certificate(pem);
-  } catch {
-    throw new Error(`${file} holds no certificate in PEM, which begins with -----BEGIN CERTIFICATE-----`);
-  }
+  return { ...context, validities, expiresAt: Math.min(...validities.map(({ expiresAt }) => expiresAt)) };
 }

@@ -18,6 +18,7 @@ import {
   TLSSocket,
 } from 'node:tls';
 import type { Log } from '../ports/log.ts';
+import { expiredIssuer, expiryOf } from './certificate-chain.ts';
 import type { Certificates } from './certificates.ts';
 import { hearFirst } from './first-byte.ts';
 
@@ -39,7 +40,6 @@ const peerProtocol = 'dure';
 const patienceMs = 5000;
 
 const faults: Readonly<Record<string, string>> = {
-  CERT_HAS_EXPIRED: 'has expired',
   CERT_NOT_YET_VALID: 'is not valid yet: the clock of one of the two is wrong',
   INVALID_PURPOSE: 'is not made for both ends of a connection (serverAuth and clientAuth)',
 };
@@ -72,10 +72,12 @@ export class PeerTls {
       else if (socket.alpnProtocol === HTTP_PROTOCOL) this.#acceptHttp(socket);
       else this.#servePeer(socket);
     });
-    this.#server.on('tlsClientError', (error: NodeJS.ErrnoException, { remoteAddress }) => {
+    this.#server.on('tlsClientError', (error: NodeJS.ErrnoException, socket) => {
       // Who hung up has given up waiting, and comes again.
       const level = error.code === 'ECONNRESET' ? 'debug' : 'warn';
-      log.write(level, 'peer-refused', { from: remoteAddress, reason: error.message });
+      log.write(level, 'peer-refused', { from: socket.remoteAddress, reason: error.message });
+      // After a handshake timeout Node.js leaves the socket open.
+      socket.destroy();
     });
   }
 
@@ -134,11 +136,22 @@ export class PeerTls {
     if (certificate === undefined) return 'shows no certificate';
     if (!socket.authorized) {
       const code = String(socket.authorizationError);
+      if (code === 'CERT_HAS_EXPIRED')
+        return `shows a certificate that ${this.#expiryFault(expiryOf(certificate))}`;
       return `shows a certificate that ${faults[code] ?? `the authority of this cluster did not sign (${code})`}`;
     }
     const names = namesIn(certificate.subjectAltName);
     if (names.includes(nodeId)) return undefined;
     return `shows the certificate of ${names.length === 0 ? 'nobody' : names.map((name) => `"${name}"`).join(', ')}`;
+  }
+
+  /** OpenSSL gives one code for any expired certificate on the path. @param expiresAt of the peer's own certificate */
+  #expiryFault(expiresAt: number): string {
+    const { validities = [] } = this.#options.certificates.now;
+    const authorities = validities.filter(({ role }) => role === 'authority');
+    const authority = expiredIssuer(authorities);
+    if (authority !== undefined) return `cannot be verified on this node: ${authority}`;
+    return expiresAt <= Date.now() ? 'has expired' : 'is still valid, but one of its issuers has expired';
   }
 }
 

@@ -1,5 +1,5 @@
 /**
- * What is told of the certificates that clients and other nodes are shown: weeks before they expire, and when new ones
+ * What is told of the certificates that clients and other nodes are shown: before they or their issuers expire, and when new ones
  * cannot be used.
  */
 
@@ -7,9 +7,19 @@ import type { NodeStatus, StatusReason } from '../node/api/status.ts';
 import { verdictOf } from '../node/api/verdict.ts';
 import type { PeerTlsView } from './api/join-tokens.ts';
 
+/** See `Validity` in `src/adapters/certificate-chain.ts`. */
+export interface ValidityView {
+  readonly role: 'leaf' | 'intermediate' | 'authority';
+  readonly subject: string;
+  readonly file: string;
+  readonly expiresAt: number;
+  readonly warnsAt: number;
+  readonly isEssential: boolean;
+}
+
 /** `Certificates` has it. */
 export interface CertificateView {
-  readonly now: { readonly expiresAt: number };
+  readonly now: { readonly expiresAt: number; readonly validities?: readonly ValidityView[] };
   /** Why the files as they are now are not used; empty if they are. */
   readonly problem: string;
 }
@@ -24,8 +34,22 @@ export interface PeerCertificateView extends PeerTlsView {
 }
 
 const dayMs = 24 * 3_600_000;
-/** Let's Encrypt renews a month before the end: who is later than this has a fault. */
-const daysWarned = 21;
+const units = [
+  ['days', dayMs],
+  ['hours', 3_600_000],
+  ['minutes', 60_000],
+] as const;
+
+/** A view that gives only its expiry stands for one certificate with a long lifetime. */
+function validitiesOf({ now: { expiresAt, validities } }: CertificateView): readonly ValidityView[] {
+  const warnsAt = expiresAt - 21 * dayMs;
+  return validities ?? [{ role: 'leaf', subject: '', file: '', expiresAt, warnsAt, isEssential: true }];
+}
+
+/** When the status begins to warn of an expiry, wall milliseconds. */
+export function warningTimeOf(view: CertificateView): number {
+  return Math.min(...validitiesOf(view).map(({ warnsAt }) => warnsAt));
+}
 
 /** Whom a certificate is for. */
 interface Use {
@@ -79,24 +103,43 @@ export function withCertificates(
   return { ...status, reasons, verdict: verdictOf(reasons) };
 }
 
-function reasonsOf(
-  subject: string,
-  { now, problem }: CertificateView,
-  { whom, meaning, renewal }: Use,
-): StatusReason[] {
-  const found: StatusReason[] = [];
-  const days = Math.floor((now.expiresAt - Date.now()) / dayMs);
-  if (days < daysWarned) {
-    const when = days < 0 ? 'has expired' : `expires in ${days} days`;
-    found.push({
-      code: 'certificate-expires',
-      severity: days < 0 ? 'critical' : 'degraded',
-      subject,
-      what: `the certificate for ${whom} ${when}`,
-      meaning,
-      action: renewal,
-    });
-  }
+function expiryWords(leftMs: number): string {
+  if (leftMs <= 0) return 'has expired';
+  const [unit, ms] = units.find(([, each]) => leftMs >= 2 * each) ?? ['seconds', 1000];
+  return `expires in ${Math.floor(leftMs / ms)} ${unit}`;
+}
+
+function expiryReason(node: string, validity: ValidityView, { whom, meaning, renewal }: Use): StatusReason {
+  const { role, subject, file, expiresAt, isEssential } = validity;
+  const leftMs = expiresAt - Date.now();
+  const name = {
+    leaf: `the certificate for ${whom}`,
+    intermediate: `the intermediate certificate "${subject}" for ${whom}, in ${file},`,
+    authority: `the authority "${subject}" for ${whom}, in ${file},`,
+  };
+  const replace =
+    'replace the authority on all nodes, and the certificates that it issued; no restart is needed';
+  const action = { leaf: renewal, intermediate: byHand, authority: replace };
+  return {
+    code: 'certificate-expires',
+    severity: leftMs <= 0 && isEssential ? 'critical' : 'degraded',
+    subject: node,
+    what: `${name[role]} ${expiryWords(leftMs)}`,
+    meaning: role === 'authority' ? 'certificates that it issued are refused from then on' : meaning,
+    action: isEssential ? action[role] : `${replace}. If it is no longer used, remove it from the file`,
+  };
+}
+
+function reasonsOf(subject: string, view: CertificateView, use: Use): StatusReason[] {
+  const { problem } = view;
+  const { whom } = use;
+  const due = validitiesOf(view).filter(({ warnsAt }) => warnsAt <= Date.now());
+  // A leaf that was cut short to its issuer's expiry cannot be renewed: the issuer is reported instead.
+  const endsWithIssuer = ({ expiresAt }: ValidityView): boolean =>
+    due.some((each) => each.role !== 'leaf' && each.isEssential && each.expiresAt === expiresAt);
+  const found = due
+    .filter((validity) => validity.role !== 'leaf' || !endsWithIssuer(validity))
+    .map((validity) => expiryReason(subject, validity, use));
   if (problem !== '') {
     found.push({
       code: 'certificate-refused',

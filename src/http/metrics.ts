@@ -18,7 +18,7 @@ import type { MemberView, NodeApi, NodeFigures } from '../node/api/api.ts';
 import type { MoveFigures } from '../node/api/move-figures.ts';
 import type { NodeStatus } from '../node/api/status.ts';
 import { SIBLING_BOUNDS } from '../node/shared/sibling-watch.ts';
-import type { CertificateView, PeerCertificateView } from './certificate.ts';
+import { type CertificateView, type PeerCertificateView, warningTimeOf } from './certificate.ts';
 import {
   PUBSUB_COUNTERS,
   PUBSUB_GAUGES,
@@ -261,19 +261,27 @@ export class Metrics {
     });
     const { certificates, peers } = this.#sources;
     if (peers !== undefined) {
-      const help = 'When the certificate for other nodes expires, Unix time';
-      const read = (): number => peers.certificates.now.expiresAt / 1000;
-      this.#gauge('dure_peer_certificate_expiry_timestamp_seconds', help, read);
+      this.#expiry('dure_peer_certificate_expiry_timestamp_seconds', 'other nodes', peers.certificates);
+      this.#warning('dure_peer_certificate_warning_timestamp_seconds', 'other nodes', peers.certificates);
       const unproven = 'Peers that are taken without a proper certificate';
       this.#gauge('dure_peers_unproven', unproven, () => peers.unproven.size);
     }
     if (certificates !== undefined) {
-      const help = 'When the certificate for clients expires, Unix time';
-      const read = (): number => certificates.now.expiresAt / 1000;
-      this.#gauge('dure_certificate_expiry_timestamp_seconds', help, read);
+      this.#expiry('dure_certificate_expiry_timestamp_seconds', 'clients', certificates);
+      this.#warning('dure_certificate_warning_timestamp_seconds', 'clients', certificates);
     }
     this.#processMetrics();
     this.#nodeInfo();
+  }
+
+  #expiry(name: string, whom: string, view: CertificateView): void {
+    const help = `When the certificate for ${whom}, an intermediate or an authority expires first, Unix time`;
+    this.#gauge(name, help, () => view.now.expiresAt / 1000);
+  }
+
+  #warning(name: string, whom: string, view: CertificateView): void {
+    const help = `When the status begins to warn of an expiry among the certificates for ${whom}, Unix time`;
+    this.#gauge(name, help, () => warningTimeOf(view) / 1000);
   }
 
   /** The page. */

@@ -36,7 +36,7 @@ describe('TLS for clients', () => {
     const made = await Authority.make();
     authority = made.own.cert;
     writeFileSync(ca, authority);
-    const { cert, key } = writeSigned(folder, await made.sign(10));
+    const { cert, key } = writeSigned(folder, await made.sign(10, 355));
     const own = ['--tls-certificate-file', cert, '--tls-key-file', key, '--tls-required', 'true'];
     const flags = [...own, '--insecure', 'false'];
     cluster = await TestCluster.start({ flags, isPatient: true });

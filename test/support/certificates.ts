@@ -11,15 +11,27 @@ export interface Signed {
 
 const dayMs = 24 * 3_600_000;
 
-async function make(name: string, days: number, ca?: Signed): Promise<Signed> {
+export interface CertificateWish {
+  /** Until it expires; negative if it has. */
+  readonly days: number;
+  /** Since it became valid; 2 if left out. */
+  readonly ageDays?: number;
+  /** Self-signed if left out. */
+  readonly issuer?: Signed;
+  /** If left out, a self-signed certificate is an authority. */
+  readonly isAuthority?: boolean;
+}
+
+export async function makeCertificate(name: string, wish: CertificateWish): Promise<Signed> {
+  const { days, ageDays = 2, issuer: ca, isAuthority = ca === undefined } = wish;
   const { cert, private: key } = await generate([{ name: 'commonName', value: name }], {
     keyType: 'ec',
     algorithm: 'sha256',
-    notBeforeDate: new Date(Date.now() - 2 * dayMs),
+    notBeforeDate: new Date(Date.now() - ageDays * dayMs),
     notAfterDate: new Date(Date.now() + days * dayMs),
     ...(ca === undefined ? {} : { ca }),
     extensions: [
-      { name: 'basicConstraints', cA: ca === undefined, critical: true },
+      { name: 'basicConstraints', cA: isAuthority, critical: true },
       {
         name: 'subjectAltName',
         altNames: [
@@ -40,12 +52,12 @@ export class Authority {
   }
 
   static async make(): Promise<Authority> {
-    return new Authority(await make('Authority for tests', 365));
+    return new Authority(await makeCertificate('Authority for tests', { days: 365 }));
   }
 
   /** @param days until it expires; one day or more ago if negative */
-  sign(days = 365): Promise<Signed> {
-    return make('localhost', days, this.own);
+  sign(days = 365, ageDays = 2): Promise<Signed> {
+    return makeCertificate('localhost', { days, ageDays, issuer: this.own });
   }
 }
 

@@ -8,6 +8,8 @@ import type { CertificateFiles } from '../../src/adapters/certificates.ts';
 import { PeerTls } from '../../src/adapters/peer-tls.ts';
 import { LOG_SILENT, type Log } from '../../src/ports/log.ts';
 
+export type PeerFiles = CertificateFiles & { readonly clientAuthorityFile: string };
+
 export interface PeerFilesOptions {
   /** Below zero: it has expired. */
   readonly days?: number;
@@ -21,7 +23,7 @@ export function writePeerFiles(
   nodeId: string,
   authority: Signed,
   { days = 100, trusts = authority }: PeerFilesOptions = {},
-): Required<CertificateFiles> {
+): PeerFiles {
   mkdirSync(folder, { recursive: true });
   const key = makeKey();
   const publicKey = createPublicKey(key).export({ type: 'spki', format: 'pem' }).toString();
@@ -38,14 +40,10 @@ export function writePeerFiles(
 }
 
 /** What a transport is given, of a node that does not mind that its certificate is of no use. */
-export function peerTlsOf(
-  files: Required<CertificateFiles>,
-  isRequired = true,
-  log: Log = LOG_SILENT,
-): PeerTls {
-  const [cert, key, ca] = [files.certificateFile, files.keyFile, files.clientAuthorityFile!].map((path) =>
+export function peerTlsOf(files: PeerFiles, isRequired = true, log: Log = LOG_SILENT): PeerTls {
+  const [cert, key, ca] = [files.certificateFile, files.keyFile, files.clientAuthorityFile].map((path) =>
     readFileSync(path),
   );
-  const now = { cert: cert!, key: key!, ca: ca!, expiresAt: 0 };
+  const now = { cert: cert!, key: key!, ca: ca!, expiresAt: 0, validities: [] };
   return new PeerTls({ certificates: { now, onChange() {} }, isRequired, log });
 }
