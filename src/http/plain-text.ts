@@ -35,7 +35,7 @@ const adminRoutes = ['/v1/topology', '/v1/nodes', '/v1/policies', '/repair'];
 export function checkPlainText(request: FastifyRequest, reply: FastifyReply, rules: PlainTextRules): boolean {
   const { method, headers, raw } = request;
   const { url = '' } = request.routeOptions;
-  if (url === TLS_PROBE_PATH) {
+  if (request.url === TLS_PROBE_PATH) {
     if (rules.tlsRequired) reply.header(TLS_HEADER, 'required');
     if (rules.peerAddress !== undefined) reply.header(PEER_ADDRESS_HEADER, rules.peerAddress);
   }

@@ -4,8 +4,8 @@
  * | Condition, first match | Connection |
  * |---|---|
  * | the caller asked for HTTPS | HTTPS |
- * | the call carries no secret | plain text |
  * | caller and callee are nodes that use TLS between nodes | the callee's peer port, with mutual TLS |
+ * | the call carries no secret | plain text |
  * | the caller's or the callee's configuration has `tls.required` | HTTPS |
  * | otherwise | plain text |
  *
@@ -62,7 +62,7 @@ export interface Connecting {
 export async function secureConnection(connecting: Connecting): Promise<TLSSocket | undefined> {
   const { address, tls, hasSecret, probe, signal } = connecting;
   if (tls.requiredFor === 'all') return await connectHttps(address, tls, signal);
-  if (!hasSecret) return undefined;
+  if (!hasSecret && tls.dialPeer === undefined) return undefined;
   const { isRequired, peerAddress } = await probe();
   if (peerAddress !== undefined && tls.dialPeer !== undefined) {
     const { host, port } = split(peerAddress);
@@ -73,7 +73,8 @@ export async function secureConnection(connecting: Connecting): Promise<TLSSocke
       `the certificate at ${peerAddress} fails verification against the authority of this cluster (${socket.authorizationError})`,
     );
   }
-  return isRequired || tls.requiredFor !== undefined ? await connectHttps(address, tls, signal) : undefined;
+  const needsTls = hasSecret && (isRequired || tls.requiredFor !== undefined);
+  return needsTls ? await connectHttps(address, tls, signal) : undefined;
 }
 
 async function connectHttps(

@@ -1,0 +1,209 @@
+/** Passwords and join tokens on the HTTP port: what the caller sends and what the node accepts, by the bytes on the wire. */
+
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer as createHttpServer } from 'node:http';
+import type { AddressInfo, Server } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { TLSSocket } from 'node:tls';
+import { Certificates } from '../../../src/adapters/certificates.ts';
+import { TlsDoor } from '../../../src/adapters/tls-door.ts';
+import { HttpServer } from '../../../src/http/http-server.ts';
+import { type CallTls, secureConnection } from '../../../src/main/call-tls.ts';
+import { loginOf } from '../../../src/main/cluster-seeds.ts';
+import { httpCall, problemWords, wasNotSent, wholeText } from '../../../src/main/http-call.ts';
+import { LOG_SILENT } from '../../../src/ports/log.ts';
+import { Authority, writeSigned } from '../../support/certificates.ts';
+import { fakeServer } from '../../support/fake-facts.ts';
+import { FakeNode } from '../../support/fake-node.ts';
+import { type HttpApiOptions, quietServer, withHttpApi } from '../../support/http-api.ts';
+import { startRelay } from '../../support/relay.ts';
+
+const password = 'open-sesame';
+
+async function listen(server: Server): Promise<number> {
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  return (server.address() as AddressInfo).port;
+}
+
+describe('a call that carries a secret', () => {
+  const folder = mkdtempSync(join(tmpdir(), 'dure-call-tls-'));
+  const authorityFile = join(folder, 'authority.crt');
+  const otherAuthorityFile = join(folder, 'other.crt');
+  let own: { certificateFile: string; keyFile: string };
+
+  before(async () => {
+    const authority = await Authority.make();
+    writeFileSync(authorityFile, authority.own.cert);
+    writeFileSync(otherAuthorityFile, (await Authority.make()).own.cert);
+    const { cert, key } = writeSigned(folder, await authority.sign());
+    own = { certificateFile: cert, keyFile: key };
+  });
+  after(() => rmSync(folder, { recursive: true }));
+
+  async function withTls(tlsRequired: boolean, clientAuthorityFile?: string): Promise<HttpApiOptions> {
+    const certificates = await Certificates.open({ ...own, clientAuthorityFile }, LOG_SILENT);
+    certificates.close();
+    const door = { certificates, isRequired: false, log: LOG_SILENT };
+    return { tlsRequired, tls: (serve) => new TlsDoor(door, serve).accept };
+  }
+
+  /** Asks for a token through a relay. @returns the status or the error, and the secrets that the relay could read */
+  async function askForToken(options: HttpApiOptions, tls: CallTls = {}): Promise<[string, string[]]> {
+    let result: [string, string[]] = ['', []];
+    await withHttpApi(async ({ port }) => {
+      const relay = await startRelay(port);
+      const call = { method: 'POST', login: { password: options.password, tls }, isSecret: true } as const;
+      const outcome = await httpCall(relay.address, '/v1/nodes/token', call).then(
+        (answer) => wholeText(answer).then(() => String(answer.status)),
+        (error: unknown) => `${wasNotSent(error) ? 'not sent' : 'unknown'}: ${problemWords(error)}`,
+      );
+      relay.close();
+      result = [outcome, [password, 'dure-join-'].filter((secret) => relay.wire().includes(secret))];
+    }, options);
+    return result;
+  }
+
+  it('uses TLS if the node requires it, with a password and without', async () => {
+    assert.deepEqual(await askForToken({ ...(await withTls(true)), password }), ['200', []]);
+    assert.deepEqual(await askForToken(await withTls(true)), ['200', []]);
+  });
+
+  it('uses plain text if neither side requires TLS', async () => {
+    const readable = ['200', [password, 'dure-join-']];
+    assert.deepEqual(await askForToken({ password }), readable);
+    assert.deepEqual(await askForToken({ ...(await withTls(false, authorityFile)), password }), readable);
+  });
+
+  it('never falls back to plain text if the caller requires TLS', async () => {
+    const tls = { requiredFor: 'secrets', authorityFile } as const;
+    assert.deepEqual(await askForToken({ ...(await withTls(false)), password }, tls), ['200', []]);
+    const [outcome, seen] = await askForToken({ password }, tls);
+    assert.match(outcome, /^not sent: the TLS handshake failed/);
+    assert.deepEqual(seen, []);
+  });
+
+  it('verifies the node against the authority that is named, on loopback too', async () => {
+    const [outcome] = await askForToken(
+      { ...(await withTls(true)), password },
+      { authorityFile: otherAuthorityFile },
+    );
+    assert.match(outcome, /^not sent: its certificate fails verification/);
+  });
+
+  it('presents a client certificate, and says when one is missing', async () => {
+    const options = { ...(await withTls(true, authorityFile)), password };
+    assert.deepEqual(await askForToken(options, own), ['200', []]);
+    const [outcome, seen] = await askForToken(options);
+    assert.match(outcome, /^not sent: it requires a client certificate/);
+    assert.deepEqual(seen, []);
+  });
+
+  it('verifies the certificate of a node on another machine, and its name', async (t) => {
+    await withHttpApi(
+      async ({ port }) => {
+        Object.defineProperty(TLSSocket.prototype, 'remoteAddress', {
+          value: '10.1.2.3',
+          configurable: true,
+        });
+        t.after(() => Reflect.deleteProperty(TLSSocket.prototype, 'remoteAddress'));
+        const probe = async () => ({ isRequired: true, peerAddress: undefined });
+        const dial = (host: string, tls: CallTls) =>
+          secureConnection({ address: `${host}:${port}`, tls, hasSecret: true, probe, signal: undefined });
+        await assert.rejects(dial('127.0.0.1', {}), /fails verification .* --tls-authority-file/);
+        await assert.rejects(dial('127.1', { authorityFile }), /it is not issued for 127\.1/);
+        (await dial('127.0.0.1', { authorityFile }))!.destroy();
+      },
+      await withTls(true),
+    );
+  });
+
+  it('takes the 426 of an earlier release for a requirement of TLS', async () => {
+    const seen: (string | undefined)[] = [];
+    const server = createHttpServer(({ headers }, response) => {
+      seen.push(headers.authorization);
+      response.writeHead(426).end();
+    });
+    const address = `127.0.0.1:${await listen(server)}`;
+    await assert.rejects(
+      httpCall(address, '/repair', { method: 'POST', login: password }),
+      /TLS handshake failed/,
+    );
+    server.close();
+    assert.deepEqual(seen, [undefined]);
+  });
+
+  it('is told to require TLS by https://, by an authority, or by the configuration', () => {
+    const requiredFor = (more: object): unknown => {
+      const login = loginOf({ node: '', config: '', dataDir: folder, environment: {}, ...more });
+      return typeof login === 'object' ? login.tls?.requiredFor : undefined;
+    };
+    const config = join(folder, 'node.json');
+    writeFileSync(config, JSON.stringify({ tls: { ...own, required: true } }));
+    assert.equal(requiredFor({ node: 'kv:8371' }), undefined);
+    assert.equal(requiredFor({ node: 'https://kv:8371' }), 'all');
+    assert.equal(requiredFor({ tls: { authorityFile } }), 'all');
+    assert.equal(requiredFor({ config }), 'secrets');
+  });
+});
+
+describe('a node that requires TLS, asked in plain text from another machine', () => {
+  const far: HttpApiOptions = {
+    tlsRequired: true,
+    tls: (serve) => (socket) => serve(Object.defineProperty(socket, 'remoteAddress', { value: '10.1.2.3' })),
+  };
+  const headers = { authorization: `Bearer ${password}` };
+
+  it('refuses every route that needs a login, with the password and without', async () => {
+    await withHttpApi(
+      async ({ ask }) => {
+        const changes = [
+          '/v1/nodes',
+          '/v1/nodes/token',
+          '/v1/nodes/n1/drain',
+          '/v1/topology/cancel',
+          '/repair',
+        ];
+        for (const path of changes) {
+          assert.equal((await ask(path, { method: 'POST', headers })).status, 426, path);
+          assert.equal((await ask(path, { method: 'POST' })).status, 426, path);
+        }
+        assert.equal((await ask('/v1/policies', { headers })).status, 426);
+      },
+      { ...far, password },
+    );
+  });
+
+  it('serves what needs no login, also to earlier releases that send the password along', async () => {
+    await withHttpApi(
+      async ({ ask }) => {
+        for (const path of ['/v1/topology?encoded=true', '/status', '/members', '/health/live']) {
+          assert.equal((await ask(path, { headers })).status, 200, path);
+        }
+      },
+      { ...far, password },
+    );
+  });
+
+  it('sends the page, which has a login form, to HTTPS', async () => {
+    const node = new FakeNode();
+    const { dispatcher, facts } = fakeServer(node);
+    facts.password = password;
+    const sources = { node, door: quietServer(), version: '1', fault: () => undefined, drain: async () => 0 };
+    const options = { ...far, port: 0, commands: dispatcher.context };
+    const server = new HttpServer(options, { ...sources, look: async () => ({}) }, LOG_SILENT);
+    const address = `127.0.0.1:${await server.listen()}`;
+    const response = await fetch(`http://${address}/`, { redirect: 'manual' }).finally(() => server.close());
+    assert.deepEqual([response.status, response.headers.get('location')], [307, `https://${address}/`]);
+  });
+
+  it('hands out no join token in a cluster without a password', async () => {
+    await withHttpApi(async ({ ask }) => {
+      assert.equal((await ask('/v1/nodes/token', { method: 'POST' })).status, 426);
+      assert.equal((await ask('/v1/policies')).status, 200);
+    }, far);
+  });
+});
