@@ -13,6 +13,7 @@ import { Audit } from '../commands/audit.ts';
 import type { CommandContext } from '../commands/command.ts';
 import { Dispatcher } from '../commands/dispatch.ts';
 import type { ScriptsContext } from '../commands/scripts-context.ts';
+import { SENTINEL_TICK_MS, SentinelEvents } from '../commands/sentinel-events.ts';
 import type { PeerCertificateView } from '../http/certificate.ts';
 import { HttpServer, type HttpServerOptions } from '../http/http-server.ts';
 import type { Treat } from '../http/page/treatment.ts';
@@ -193,6 +194,10 @@ function makeRespDoor(
     driver,
   );
   facts.attach(server);
+  if (config.self.respPort > 0) {
+    const sentinel = new SentinelEvents(dispatcher.context);
+    facts.repeat(SENTINEL_TICK_MS, () => sentinel.tick());
+  }
   facts.settings = settingsOf(config, server, node, dispatcher.statistics);
   const { latencyEvents } = dispatcher.statistics;
   driver.onLate = (milliseconds) => latencyEvents.note('event-loop', milliseconds, node.wall());
