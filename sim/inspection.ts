@@ -193,7 +193,7 @@ export function greatestFloor(floors: readonly { readonly floor: Stamp }[]): Sta
 
 /** Whether a row counts as none: dead by a flush, or dead since before the horizon. */
 export function isGone(row: Row, floor: Stamp, horizonMs: number): boolean {
-  return compareRowStamp(row, floor) <= 0 || (rowTime(row) <= horizonMs && rowDeathTime(row) <= horizonMs);
+  return compareRowStamp(row, floor) <= 0 || (rowTime(row) <= horizonMs && rowDeathTime(row, 0) <= horizonMs);
 }
 
 /**

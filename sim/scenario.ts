@@ -6,6 +6,7 @@
  * nodes 3                         # the cluster, before anything happens: nodes, n, r, w, strict,
  * w 2                             # durability always, timeout 500, clock b -200, hints off,
  *                                 # repair 500ms (never, if left out), horizon 300ms (likewise);
+ *                                 # tolerance 10s (how far clocks may differ; 500ms, if left out);
  *                                 # spares 2 (machines that may join), zones 3 (node by node),
  *                                 # news (a process that starts asks the others about the members)
  * write k v1 at a -> ok           # a request, and what it must answer: ok, fail, unknown, error
@@ -112,6 +113,7 @@ class Story {
     repairIntervalMs: 3_600_000,
     horizonIntervalMs: 3_600_000,
     horizonMarginMs: 1000,
+    clockOffsetMaxMs: NODE_LIMITS_DEFAULT.clockOffsetMaxMs,
     hintBytesMax: 1_000_000,
   };
   readonly #skews = new Map<string, number>();
@@ -152,6 +154,7 @@ class Story {
     else if (name === 'hints') this.#limits.hintBytesMax = value === 'off' ? 1 : Number(value);
     else if (name === 'repair') this.#limits.repairIntervalMs = durationMs(value);
     else if (name === 'horizon') this.#limits.horizonIntervalMs = durationMs(value);
+    else if (name === 'tolerance') this.#limits.clockOffsetMaxMs = durationMs(value);
     else if (name === 'clock') this.#skews.set(value!, Number(more));
     else {
       const numbers = ['nodes', 'spares', 'zones', 'n', 'r', 'w', 'timeout'] as const;

@@ -41,6 +41,7 @@ export const ROOMS: ReadonlyMap<string, readonly string[]> = new Map([
       'requests',
       'handoff',
       'recovery',
+      'clocks',
       'tombstones',
       'policies',
       'pubsub',

@@ -69,7 +69,7 @@ export const REPAIR_BUGS: readonly PlantedBug[] = [
     patches: [
       {
         file: 'src/replica/horizons.ts',
-        sound: 'this.#fences[partition] = readU48(note, 0);',
+        sound: 'this.raiseFence(partition, readU48(note, 0));',
         broken: '',
       },
     ],

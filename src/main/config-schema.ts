@@ -428,7 +428,7 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
   protocolVersionMax: setting(
     integer(4, PROTOCOL_VERSION),
     PROTOCOL_VERSION,
-    'the latest protocol to speak with other nodes; this release speaks only 5, whatever is set',
+    'has no effect: two nodes speak the latest protocol that both know',
   ),
   log,
 };

@@ -1,6 +1,7 @@
 /** Makes the replica of a node, its links, and its context (`context.ts`) from the parts that it made before. */
 
 import { assert } from '../base/assert.ts';
+import type { TimestampOffset } from '../causality/timestamp-offset.ts';
 import { HedgeBudget } from '../coordinator/hedge.ts';
 import type { PlanBook } from '../coordinator/plan.ts';
 import { PartitionReadiness } from '../replica/partition-readiness.ts';
@@ -64,7 +65,8 @@ export function makeReplica(options: NodeOptions, ports: NodePorts, parts: Repli
     noteOfCommit: () => identity.clockNote(),
     committed: () => identity.committed(),
     rowDamaged,
-    types: new TypeWatch(ports, options.limits, tally, isSerial),
+    types: new TypeWatch(ports, options.limits, tally, identity.offset, isSerial),
+    offset: identity.offset,
     partitionCount: topology.partitionCount,
   });
 }
@@ -74,6 +76,7 @@ export function makeLinks(
   options: NodeOptions,
   ports: NodePorts,
   topology: Topology,
+  offset: TimestampOffset,
   events: LinkEvents,
 ): Links {
   const { id, limits } = options;
@@ -82,7 +85,7 @@ export function makeLinks(
   const self = topology.member(id);
   assert(self !== undefined, 'a node is one of its members');
   const now = clock.monotonic();
-  const linked = { self, members, transport, random, limits, log, now };
+  const linked = { self, members, transport, random, limits, log, offset, now };
   const links = new Links(linked, events, () => turn.wake());
   links.epoch = epoch;
   return links;

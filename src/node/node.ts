@@ -45,6 +45,7 @@ import type { MoveFigures } from './api/move-figures.ts';
 import type { NodeOptions, NodePorts } from './api/options.ts';
 import type { RepairDemand, RepairDone, RepairProgress } from './api/repair-demand.ts';
 import type { NodeStatus } from './api/status.ts';
+import { ClockRecovery } from './clocks/clock-recovery.ts';
 import { KeyEvents, withEventPrograms } from './events/key-events.ts';
 import { FrameReceiver } from './frame-receiver.ts';
 import type { HintBook } from './handoff/hint-book.ts';
@@ -104,6 +105,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly #hints: HintHandler;
   readonly #repair: RepairHandler;
   readonly #horizon: HorizonHandler;
+  readonly #clocks: ClockRecovery;
   readonly #policies: Policies;
   readonly #policyHandler: PolicyHandler;
   readonly #topologyHandler: TopologyHandler;
@@ -154,7 +156,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       rowDamaged: damaged,
       isSerial: (rowKey) => isSerial(this.policyOf(rowKeyUserKey(rowKey)), this.#context.n),
     });
-    this.#links = makeLinks(options, ports, topology, this);
+    this.#links = makeLinks(options, ports, topology, this.#identity.offset, this);
     this.#flights = new Flights(random.u32());
     this.#plans = new PlanBook(options.id, topology, this.#links);
     this.#hintBook = makeHints(options, ports, this.#replica);
@@ -214,9 +216,17 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     });
     this.#topologyHandler = this.#makeTopologyHandler(rebuild);
     this.#diskLoss.onAllLost = () => this.#topologyHandler.forgetVotes();
+    this.#clocks = new ClockRecovery(this.#context, () =>
+      Math.max(
+        this.#replica.horizons.fenceMax,
+        this.#hintBook.refusedUpTo,
+        this.#policyHandler.timestampUsed,
+      ),
+    );
     this.#facts = this.#makeFacts();
     this.#handlers = [
       gossip,
+      this.#clocks,
       this.#diskLoss,
       this.#hints,
       this.#repair,
@@ -292,6 +302,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       hints: this.#hints,
       repair: this.#repair,
       horizon: this.#horizon,
+      clocks: this.#clocks,
       diskLoss: this.#diskLoss,
       policies: this.#policies,
       topologyHandler: this.#topologyHandler,
@@ -360,6 +371,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     };
     const { storage } = this.#ports;
     this.#try(() => {
+      this.#identity.loadOffset(storage);
       this.#replica.start(clockMark(storage));
       this.#context.records.load(storage, (areRead, damaged) => {
         if (!areRead) this.#replica.areNotesIntact = false;
@@ -505,7 +517,8 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   }
 
   policies(): readonly PolicyEntry[] {
-    return this.#policies.list();
+    const { offset } = this.#identity;
+    return this.#policies.list().map((entry) => ({ ...entry, time: offset.wallOf(entry.time) }));
   }
 
   setPolicy(prefix: ByteString, policy: Policy | undefined, done: PolicyDone): void {

@@ -15,6 +15,7 @@
 import type { ByteString } from '../base/bytes.ts';
 import { readU48, writeU48 } from '../base/bytes.ts';
 import { sealed, unsealed } from '../base/sealed-note.ts';
+import { TimestampOffset } from '../causality/timestamp-offset.ts';
 import type { Storage } from '../ports/storage.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import { META_PREFIX, type RowKey, rowKeySlot } from '../rows/key.ts';
@@ -34,7 +35,7 @@ const settleMs = 2000;
 export class Horizons {
   readonly #fences: Float64Array;
   readonly #horizons: Float64Array;
-  /** A horizon, and the wall time at which it was proved here; the greatest that is safely in the past of another. */
+  /** A horizon, and the timestamp at which it was proved here; the greatest that is safely in the past of another. */
   readonly #proved: Float64Array;
   readonly #provedAt: Float64Array;
   readonly #forgettable: Float64Array;
@@ -45,8 +46,13 @@ export class Horizons {
   /** Rows that reads handed on and were taken behind the fence of a partition since the start, modulo 2^32. */
   readonly #handed: Uint32Array;
 
+  readonly #offset: TimestampOffset;
+  /** The greatest fence of all partitions. */
+  fenceMax = 0;
+
   /** @param partitionCount a power of two, up to 16,384 */
-  constructor(partitionCount: number) {
+  constructor(partitionCount: number, offset: TimestampOffset = new TimestampOffset()) {
+    this.#offset = offset;
     this.#fences = new Float64Array(partitionCount);
     this.#horizons = new Float64Array(partitionCount);
     this.#proved = new Float64Array(partitionCount);
@@ -69,7 +75,7 @@ export class Horizons {
         damaged.push(key);
         continue;
       }
-      this.#fences[partition] = readU48(note, 0);
+      this.raiseFence(partition, readU48(note, 0));
       this.#horizons[partition] = readU48(note, 6);
     }
     return damaged;
@@ -157,23 +163,24 @@ export class Horizons {
   raiseFence(partition: number, time: number): boolean {
     if (time <= this.#fences[partition]!) return false;
     this.#fences[partition] = time;
+    this.fenceMax = Math.max(this.fenceMax, time);
     return true;
   }
 
   /**
-   * @param wall wall time, milliseconds
+   * @param now the present as a timestamp, milliseconds
    * @returns whether it rose.
    */
-  raiseHorizon(partition: number, time: number, wall: number = Number.POSITIVE_INFINITY): boolean {
+  raiseHorizon(partition: number, time: number, now: number = Number.POSITIVE_INFINITY): boolean {
     if (time <= this.#horizons[partition]!) return false;
     this.#horizons[partition] = time;
     if (this.#provedAt[partition] === 0) {
       this.#proved[partition] = time;
-      this.#provedAt[partition] = wall;
+      this.#provedAt[partition] = now;
     } else if (time > this.#provedAt[partition]! + settleMs) {
       this.#forgettable[partition] = this.#proved[partition]!;
       this.#proved[partition] = time;
-      this.#provedAt[partition] = wall;
+      this.#provedAt[partition] = now;
     }
     return true;
   }
@@ -191,7 +198,7 @@ export class Horizons {
   /** Whether a row died at or before the horizon. */
   isPast(slot: number, row: Row): boolean {
     const horizon = this.#horizons[slot >> this.#shift]!;
-    return horizon > 0 && rowTime(row) <= horizon && rowDeathTime(row) <= horizon;
+    return horizon > 0 && rowTime(row) <= horizon && rowDeathTime(row, this.#offset.ms) <= horizon;
   }
 
   /**

@@ -3,6 +3,7 @@
  */
 
 import type { CodedError } from '../base/errors.ts';
+import type { TimestampOffset } from '../causality/timestamp-offset.ts';
 import type { Log } from '../ports/log.ts';
 import type { Durability, Storage, StorageWrite } from '../ports/storage.ts';
 import type { RowKey } from '../rows/key.ts';
@@ -52,6 +53,8 @@ export interface ReplicaOptions {
   /** Told of every row that changes in storage. */
   readonly watcher?: RowWatcher;
   readonly types?: TypeWatcher;
+  /** Relates expiry times to horizons; zero if left out. */
+  readonly offset?: TimestampOffset;
   /** Partitions of the ring, for horizons; 1024 if left out. */
   readonly partitionCount?: number;
 }

@@ -88,6 +88,8 @@ export class Replica {
   rowsDamaged = 0;
   /** Damaged rows that gave way to others, since start: what they held besides is forgotten here. */
   rowsReplaced = 0;
+  /** Rows that were refused because storage did not keep up, since start. */
+  rowsRefusedFull = 0;
   readonly #marks: SlotMarks = new SlotMarks();
   /** What is too old to be taken, a partition. */
   readonly horizons: Horizons;
@@ -104,7 +106,7 @@ export class Replica {
       waitFor: (writeBatch, waiter) => this.#await(writeBatch, waiter),
       wake: options.wake,
     });
-    this.horizons = new Horizons(options.partitionCount ?? PARTITION_COUNT_DEFAULT);
+    this.horizons = new Horizons(options.partitionCount ?? PARTITION_COUNT_DEFAULT, options.offset);
   }
 
   /**
@@ -298,6 +300,7 @@ export class Replica {
       return;
     }
     if (this.#isFull) {
+      this.rowsRefusedFull++;
       waiter?.stored(fullError());
       return;
     }
@@ -451,10 +454,10 @@ export class Replica {
   /**
    * Raises the horizon of a partition: all its replicas proved equal up to `time`. Rows that died at or
    * before it count as gone from now on; `cleanUp` takes them away.
-   * @param wall wall time, milliseconds; left out, rows of siblings that it covers are kept for now
+   * @param now the present as a timestamp, milliseconds; left out, rows of siblings that it covers are kept for now
    */
-  raiseHorizon(partition: number, time: number, waiter: StoredWaiter, wall: number = Infinity): void {
-    this.horizons.raiseHorizon(partition, time, wall);
+  raiseHorizon(partition: number, time: number, waiter: StoredWaiter, now: number = Infinity): void {
+    this.horizons.raiseHorizon(partition, time, now);
     this.raiseFence(partition, time, waiter);
   }
 
@@ -525,14 +528,14 @@ export class Replica {
    * meets every acknowledged write (R+W>N). Unlike `merge` it takes an older row over a damaged newer one,
    * unless that is stamped about now: a write may be under way that counts on it. Does nothing if the
    * stored row is not damaged.
-   * @param wall wall time, milliseconds; Infinity if no write can be under way (`row-mender.ts`)
+   * @param now the present as a timestamp, milliseconds; Infinity if no write can be under way (`row-mender.ts`)
    * @returns whether the row is mended, with the next batch
    */
-  replaceDamaged(rowKey: RowKey, row: Row | undefined, wall: number): boolean {
+  replaceDamaged(rowKey: RowKey, row: Row | undefined, now: number): boolean {
     if (this.#failure !== undefined || this.#isFull || this.#batchOf(rowKey) !== undefined) return false;
     const damaged = damagedStored(this.#options.storage, rowKey);
     if (damaged === undefined) return false;
-    if (damaged.length >= ROW_HEADER_BYTES && Math.abs(rowTime(damaged) - wall) < underwayMaxMs) {
+    if (damaged.length >= ROW_HEADER_BYTES && Math.abs(rowTime(damaged) - now) < underwayMaxMs) {
       // Of siblings the greater stamp need not know what the damaged row knew.
       if (row === undefined || isSiblingsRow(row) || compareRowStamps(damaged, row) > 0) return false;
     }

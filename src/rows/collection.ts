@@ -101,6 +101,8 @@ export class Collection {
   #kind = 0;
   #expireAt = 0;
   #begunAt: number;
+  /** See `Lifetime.offsetMs`. */
+  #offsetMs: number;
   #layout: Layout;
   /** Names and values in the head, and what is to be written. */
   #bytes = 0;
@@ -118,10 +120,11 @@ export class Collection {
   /** @param set what a key holds. Values in parts are laid on later (`lay`) */
   constructor(set: RowVersions, wall: number, flushedUpTo: Stamp, limits: PartLimits = PART_LIMITS) {
     this.#partLimits = limits;
-    const { kind, expireAt, begunAt, siblings } = liveSet(set, wall, flushedUpTo);
+    const { kind, expireAt, begunAt, offsetMs, siblings } = liveSet(set, wall, flushedUpTo);
     this.#kind = kind;
     this.#expireAt = expireAt;
     this.#begunAt = begunAt;
+    this.#offsetMs = offsetMs;
     const series = seriesIn(siblings, kind);
     this.#layout = this.isCollection ? new Layout(limits, kind, siblings, series) : new Layout(limits, 0);
     this.#limits = series.size === 0 ? '' : limitsOf(set);
@@ -338,6 +341,7 @@ export class Collection {
    * @param seen what this was made from: of that the changes replace what they touched
    * @param held what the writer holds of the head
    * @param bases is given the stamps of the rows that parts are made from
+   * @param offsetMs the timestamp offset of the cluster
    * @throws CodedError if a part is gone that was here
    */
   rowsOfChange(
@@ -347,7 +351,9 @@ export class Collection {
     event: WriteEvent,
     prune: Prune = unpruned,
     bases?: Map<RowKey, Stamp>,
+    offsetMs = 0,
   ): Map<RowKey, Row> {
+    if (this.#isAnew) this.#offsetMs = offsetMs;
     const layout = this.#layout;
     const rows: Map<RowKey, Row> = new Map();
     const origins = this.#origins();
@@ -456,8 +462,9 @@ export class Collection {
    * then the last moment of that.
    */
   #originOf({ time }: WriteEvent): HlcReading | undefined {
-    if (this.#expireAt === 0 || time < this.#expireAt || this.#isAnew) return undefined;
-    return { time: Math.max(this.#expireAt - 1, this.#begunAt), logical: 0 };
+    const endsAt = this.#expireAt + this.#offsetMs;
+    if (this.#expireAt === 0 || time < endsAt || this.#isAnew) return undefined;
+    return { time: Math.max(endsAt - 1, this.#begunAt), logical: 0 };
   }
 
   /** It was changed as a whole: made, emptied, or given another time. */
@@ -491,8 +498,8 @@ export class Collection {
     // After one that expired, of a key without values too: others may hand in more of that.
     if (isAnew && ((isTold && this.isCollection) || this.#begunAt !== 0)) {
       // What is stamped later than the time of expiry outlives it, and stamps follow the clock that is furthest ahead.
-      if (this.#expireAt !== 0) this.#expireAt = Math.max(this.#expireAt, event.time + 1);
-      const lifetime = { expireAt: this.#expireAt, begunAt: this.#begunAt };
+      if (this.#expireAt !== 0) this.#expireAt = Math.max(this.#expireAt, event.time + 1 - this.#offsetMs);
+      const lifetime = { expireAt: this.#expireAt, begunAt: this.#begunAt, offsetMs: this.#offsetMs };
       said.push(this.#said(EXPIRY_NAME, expiryValue(lifetime), event));
     }
     const told = seen.siblings.filter(({ name = '' }) => isSeriesName(name));
@@ -555,7 +562,7 @@ export class Collection {
    */
   renew(set: RowVersions, wall: number, flushedUpTo: Stamp): boolean {
     const layout = this.#layout;
-    const { kind, expireAt, begunAt, siblings } = liveSet(set, wall, flushedUpTo);
+    const { kind, expireAt, begunAt, offsetMs, siblings } = liveSet(set, wall, flushedUpTo);
     const told = seriesIn(siblings, kind);
     const isSame =
       told.size === layout.parts?.series.size &&
@@ -563,6 +570,7 @@ export class Collection {
     if (kind !== this.#kind || !isSame || limitsOf(set) !== this.#limits || begunAt !== this.#begunAt)
       return false;
     this.#expireAt = expireAt;
+    this.#offsetMs = offsetMs;
     layout.show(layout.head, siblings);
     this.#countHead();
     return true;

@@ -73,24 +73,37 @@ export function kindOfName(name: ByteString | undefined): number {
   return name === undefined || name === '' ? KIND_STRING : kindsByCode[name.charCodeAt(0)]!;
 }
 
-/** The time of a collection, wall milliseconds. */
+/** The time of a collection, milliseconds. */
 export interface Lifetime {
-  /** When all of it expires; 0 never. */
+  /** The wall time at which all of it expires; 0 never. */
   readonly expireAt: number;
-  /** When the one before it had expired: what was written earlier went with that, whoever hands it in. Else 0. */
+  /** The timestamp at which the one before it had expired: what was written earlier went with that, whoever hands it in. Else 0. */
   readonly begunAt: number;
+  /** The timestamp offset when this was written: values stamped before `expireAt + offsetMs` expire with the collection. */
+  readonly offsetMs: number;
 }
 
+export const LIFETIME_NONE: Lifetime = { expireAt: 0, begunAt: 0, offsetMs: 0 };
+
+/** The offset is left out where it is zero, which is the form that nodes of protocol 6 read. */
+const lifetimeBytes = 12;
+const lifetimeWithOffsetBytes = 18;
+
 /** The value under `EXPIRY_NAME`. */
-export function expiryValue({ expireAt, begunAt }: Lifetime): Uint8Array {
-  const value = new Uint8Array(12);
+export function expiryValue({ expireAt, begunAt, offsetMs }: Lifetime): Uint8Array {
+  const value = new Uint8Array(offsetMs === 0 ? lifetimeBytes : lifetimeWithOffsetBytes);
   writeU48(value, 0, expireAt);
   writeU48(value, 6, begunAt);
+  if (offsetMs !== 0) writeU48(value, 12, offsetMs);
   return value;
 }
 
 export function expiryOf(value: Uint8Array): Lifetime {
-  return value.length === 12
-    ? { expireAt: readU48(value, 0), begunAt: readU48(value, 6) }
-    : { expireAt: 0, begunAt: 0 };
+  const hasOffset = value.length === lifetimeWithOffsetBytes;
+  if (!hasOffset && value.length !== lifetimeBytes) return LIFETIME_NONE;
+  return {
+    expireAt: readU48(value, 0),
+    begunAt: readU48(value, 6),
+    offsetMs: hasOffset ? readU48(value, 12) : 0,
+  };
 }

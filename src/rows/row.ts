@@ -226,13 +226,14 @@ export function isExpired(row: Row, wall: number): boolean {
 }
 
 /**
- * When a row died or will die, milliseconds: a deleted one at its stamp, one with an expiry then, never
+ * When a row died or will die, as a timestamp in milliseconds: a deleted one at its stamp, one with an expiry then, never
  * before its stamp; Infinity for one that lasts.
+ * @param offsetMs the timestamp offset of the cluster: an expiry time is a wall time
  */
-export function rowDeathTime(row: Row): number {
+export function rowDeathTime(row: Row, offsetMs: number): number {
   const expireAt = rowExpireAt(row);
-  if (expireAt === 0 && !isTombstone(row)) return Number.POSITIVE_INFINITY;
-  return Math.max(expireAt, rowTime(row));
+  if (expireAt === 0) return isTombstone(row) ? rowTime(row) : Number.POSITIVE_INFINITY;
+  return Math.max(expireAt + offsetMs, rowTime(row));
 }
 
 /**

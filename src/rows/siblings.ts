@@ -34,7 +34,7 @@ import type { HlcReading } from '../causality/hlc.ts';
 import type { Register, Sibling, VersionSet, WriteEvent } from '../causality/version-set.ts';
 import { compareEvents, compareSiblings, emptySet, withoutDead } from '../causality/version-set.ts';
 import type { RowKey } from './key.ts';
-import { EXPIRY_NAME, expiryOf, isAside, kindOfName, type Lifetime } from './names.ts';
+import { EXPIRY_NAME, expiryOf, isAside, kindOfName, LIFETIME_NONE, type Lifetime } from './names.ts';
 import type { Row, RowBody, Stamp } from './row.ts';
 import {
   compareStamps,
@@ -437,13 +437,13 @@ function isLater(event: WriteEvent, other: WriteEvent | undefined): boolean {
 
 /** When the last value is gone; 0 if one is for ever, or there is none. */
 function lastExpiry({ register, siblings }: RowVersions): number {
-  const { expireAt: whole, begunAt } = lifetimeOf(siblings);
+  const { expireAt: whole, begunAt, offsetMs } = lifetimeOf(siblings);
   if (register?.value?.expireAt === 0) return 0;
-  let last = Math.max(begunAt, register?.value?.expireAt ?? 0);
+  let last = Math.max(begunAt - offsetMs, register?.value?.expireAt ?? 0);
   for (const { event, name, value } of siblings) {
     const { time } = value.origin ?? event;
     if (isAside(name) || (name !== undefined && time < begunAt)) continue;
-    const isUnderWhole = name !== undefined && time < whole;
+    const isUnderWhole = name !== undefined && whole !== 0 && time < whole + offsetMs;
     if (value.expireAt === 0 && !isUnderWhole) return 0;
     last = Math.max(last, isUnderWhole ? Math.min(value.expireAt || whole, whole) : value.expireAt);
   }
@@ -459,7 +459,9 @@ function lifetimeOf(siblings: readonly Sibling<Version>[]): Lifetime {
     begunAt = Math.max(begunAt, expiryOf(sibling.value.value).begunAt);
     if (newest === undefined || compareEvents(sibling.event, newest.event) > 0) newest = sibling;
   }
-  return { expireAt: newest === undefined ? 0 : expiryOf(newest.value.value).expireAt, begunAt };
+  if (newest === undefined) return LIFETIME_NONE;
+  const { expireAt, offsetMs } = expiryOf(newest.value.value);
+  return { expireAt, begunAt, offsetMs };
 }
 
 /** 95 bits and the mark of a made stamp, as the actor and counter of a stamp. */
@@ -535,6 +537,8 @@ export interface LiveSet {
   readonly expireAt: number;
   /** What was written to a collection before is gone with one that has expired; 0 if none has. */
   readonly begunAt: number;
+  /** See `Lifetime.offsetMs`. */
+  readonly offsetMs: number;
   /** The event of the value written last. */
   readonly newest: WriteEvent | undefined;
   /** Those of that kind, in the order of siblings. */
@@ -549,7 +553,7 @@ interface LifetimeNow {
   readonly begunAt: number;
 }
 
-const endless: LifetimeNow = { said: { expireAt: 0, begunAt: 0 }, isOver: false, begunAt: 0 };
+const endless: LifetimeNow = { said: LIFETIME_NONE, isOver: false, begunAt: 0 };
 
 /** The time of a collection by what its head says, and by now: it may be over. */
 function lifetimeAt(head: readonly Sibling<Version>[], wall: number, flushedUpTo: Stamp): LifetimeNow {
@@ -558,7 +562,11 @@ function lifetimeAt(head: readonly Sibling<Version>[], wall: number, flushedUpTo
     head.filter(({ name, event }) => name === EXPIRY_NAME && !isFlushed(event, flushedUpTo)),
   );
   const isOver = said.expireAt !== 0 && said.expireAt <= wall;
-  return { said, isOver, begunAt: isOver ? Math.max(said.begunAt, said.expireAt) : said.begunAt };
+  return {
+    said,
+    isOver,
+    begunAt: isOver ? Math.max(said.begunAt, said.expireAt + said.offsetMs) : said.begunAt,
+  };
 }
 
 /** Whether a value is alive, by its own time of expiry, that of the whole, and the last flush. @param head where the whole says when it expires */
@@ -606,6 +614,7 @@ export function liveSet({ siblings, register }: RowVersions, wall: number, flush
     kind,
     expireAt: isOver ? 0 : said.expireAt,
     begunAt,
+    offsetMs: said.offsetMs,
     newest: newest?.event,
     siblings: hasHidden ? living.filter(isOfKind) : living,
     hasHidden,

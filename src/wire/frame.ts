@@ -24,7 +24,7 @@ import { CodedError } from '../base/errors.ts';
  * Raised when a message changes its bytes, or a new one comes. A connection is opened in the latest version that both ends speak
  * (`handshake.ts`), and whoever writes to it asks for that version where the bytes differ.
  */
-export const PROTOCOL_VERSION = 6;
+export const PROTOCOL_VERSION = 7;
 
 /** The oldest version that is still spoken, so that a cluster can be upgraded one node at a time. */
 export const PROTOCOL_VERSION_LEAST = 5;

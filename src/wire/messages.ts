@@ -150,6 +150,7 @@ export const FAMILY_SCRIPTS = 11;
 export const FAMILY_TRACKING = 12;
 export const FAMILY_GUARDED = 13;
 export const FAMILY_PARTS = 14;
+export const FAMILY_CLOCKS = 15;
 
 /** Begins a message of a family: `type` is ten times the family and 0 to 9. The caller appends the body. */
 export function writeFamilyHead(writer: ByteWriter, type: number, id: number): void {

@@ -7,6 +7,7 @@ import assert from 'node:assert/strict';
 import { ByteReader, ByteWriter, bytesOf } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import { Prng } from '../../src/base/prng.ts';
+import { TimestampOffset } from '../../src/causality/timestamp-offset.ts';
 import { HashForest } from '../../src/merkle/hash-forest.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
 import type { PartitionOutcome } from '../../src/node/repair/outcome.ts';
@@ -72,7 +73,7 @@ export class Side {
       n: 2,
       limits: NODE_LIMITS_DEFAULT,
       replica: this.replica,
-      identity: { observe: () => undefined },
+      identity: { observe: () => undefined, offset: new TimestampOffset() },
       flights: { unanswered: 0 },
       tally: { rowsRefusedClock: 0 },
       now: () => this.nowMs,

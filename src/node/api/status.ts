@@ -29,6 +29,8 @@ export type ReasonCode =
   | 'quorum-on-stand-ins'
   | 'copies-few'
   | 'clock-doubted'
+  | 'clock-set-back'
+  | 'overloaded'
   | 'member-down'
   | 'member-suspect'
   | 'member-unreachable'
@@ -42,10 +44,26 @@ export type ReasonCode =
   | 'horizon-held'
   | 'change-under-way'
   | 'change-waits'
-  // Of the process, not of the node: `src/http/certificate.ts`.
+  // Of the process, not of the node: `src/http/client-limits.ts` and `certificate.ts`.
+  | 'connections-full'
+  | 'client-buffers-full'
   | 'certificate-expires'
   | 'certificate-refused'
   | 'peer-unproven';
+
+/** The reasons for which a node refuses requests. Each shows in health and in the metric `dure_refusing`, which has an alert. */
+export const REFUSAL_CODES: readonly ReasonCode[] = [
+  'storage-failed',
+  'storage-full',
+  'quorum-lost',
+  'clock-doubted',
+  'clock-set-back',
+  'overloaded',
+  'connections-full',
+  'client-buffers-full',
+  'hints-full',
+  'siblings-full',
+];
 
 /** One thing that is amiss. */
 export interface StatusReason {

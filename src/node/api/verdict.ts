@@ -20,6 +20,8 @@ const hintsFillingShare = 0.8;
 const hintsFullShare = 0.99;
 /** A refused write of a key with too many siblings is a matter of now for so long, milliseconds. */
 export const SIBLINGS_REFUSED_MS = 60_000;
+/** A request that was refused at a limit is reported for so long, milliseconds. */
+export const REFUSED_RECENTLY_MS = 15_000;
 /** A change of the members that is over within this time is not spoken of, milliseconds. */
 export const CHANGE_QUIET_MS = 3000;
 /** A key with this share of the values allowed will be refused before long. */
@@ -31,6 +33,10 @@ export type Findings = Omit<NodeStatus, 'verdict' | 'reasons' | 'settled'>;
 export interface VerdictContext {
   /** Most peers' clocks disagree with this node's. */
   readonly clockDoubted: boolean;
+  /** The clock is behind timestamps that the node has used. `waitsFor`: a member whose release cannot adjust timestamps. */
+  readonly clockSetBack?: { readonly byMs: number; readonly waitsFor: NodeId | undefined } | undefined;
+  /** Requests were refused for overload within `REFUSED_RECENTLY_MS`. */
+  readonly isOverloaded?: boolean;
 }
 
 /** Everything amiss, worst first; within one severity in the order of the checks. */
@@ -38,6 +44,9 @@ export function reasonsOf(findings: Findings, context: VerdictContext): readonly
   const reasons: StatusReason[] = [];
   storageReasons(findings, reasons);
   if (context.clockDoubted) reasons.push(clockReason(findings.node));
+  else if (context.clockSetBack !== undefined)
+    reasons.push(setBackReason(findings.node, context.clockSetBack));
+  if (context.isOverloaded === true) reasons.push(overloadReason(findings.node));
   quorumReason(findings, reasons);
   for (const member of findings.members) memberReason(findings, member, reasons);
   changeReasons(findings, reasons);
@@ -108,6 +117,27 @@ function clockReason(node: NodeId): StatusReason {
     `the clock of ${node} differs from those of most other nodes`,
     'it takes no writes until they agree, so that none is ordered wrongly',
     'mend the time synchronization (NTP) of this machine',
+  ]);
+}
+
+function setBackReason(
+  node: NodeId,
+  { byMs, waitsFor }: NonNullable<VerdictContext['clockSetBack']>,
+): StatusReason {
+  return reason('critical', 'clock-set-back', node, [
+    `the clock of ${node} was set back: it is ${durationWords(byMs)} behind timestamps that are in use`,
+    'it refuses writes, which would lose against older ones; no data is lost',
+    waitsFor === undefined
+      ? 'nothing: the cluster adjusts its timestamps within seconds, and writes resume'
+      : `upgrade ${waitsFor}: the cluster adjusts its timestamps when all nodes run this release`,
+  ]);
+}
+
+function overloadReason(node: NodeId): StatusReason {
+  return reason('critical', 'overloaded', node, [
+    `${node} refuses requests: it has reached limits.requestsMax, or its storage does not keep up`,
+    'refused requests change nothing and may be retried',
+    'reduce the load or add nodes; look at the latency of the disk',
   ]);
 }
 

@@ -502,10 +502,15 @@ export class HintBook {
   /**
    * Raises `hintsClosedUpTo`, durably with the next batch. Call it only while the clock of this node is confirmed by
    * others: what a clock far ahead promises refuses hints for as long.
-   * @param wall wall time, milliseconds
+   * @param now the present as a timestamp, milliseconds
    */
-  closeHintsUpTo(wall: number): void {
-    this.#closed.raise(wall - this.#options.marginMs);
+  closeHintsUpTo(now: number): void {
+    this.#closed.raise(now - this.#options.marginMs);
+  }
+
+  /** Milliseconds: full hints stamped at or before this are refused. */
+  get refusedUpTo(): number {
+    return this.#closed.closed;
   }
 
   #emptyTo(): number {

@@ -23,7 +23,7 @@ import type { HintsStatus, HintTargetStatus } from '../api/status.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { isTooFarAhead, observeRow } from '../shared/context.ts';
+import { isTooFarAhead, observeRow, timestampNow } from '../shared/context.ts';
 import { Flight } from '../shared/flights.ts';
 import { OwedStored } from '../shared/owed-stored.ts';
 import { Forwarding } from './forwarding.ts';
@@ -251,10 +251,11 @@ export class HintHandler implements FamilyHandler {
 
   /** Hints kept here and on their way, for `NodeStatus`. */
   status(): HintsStatus {
-    const { limits } = this.#context;
+    const { limits, identity } = this.#context;
     const hints = this.#book;
     const wall = this.#context.wall();
-    const ageOf = (time: number | undefined): number => (time === undefined ? 0 : Math.max(0, wall - time));
+    const ageOf = (time: number | undefined): number =>
+      time === undefined ? 0 : Math.max(0, wall - identity.offset.wallOf(time));
     const targets: HintTargetStatus[] = [];
     for (const target of hints.targets()) {
       const handoff = this.#handoffs.get(target.id);
@@ -313,7 +314,7 @@ export class HintHandler implements FamilyHandler {
     const { links } = this.#context;
     const hints = this.#book;
     const wall = this.#context.wall();
-    if (links.isClockConfirmed(this.#context.now(), wall)) hints.closeHintsUpTo(wall);
+    if (links.isClockConfirmed(this.#context.now(), wall)) hints.closeHintsUpTo(timestampNow(this.#context));
     return hints.hintsClosedUpTo;
   }
 }

@@ -19,7 +19,7 @@ import type { Row, Stamp } from '../../rows/row.ts';
 import { compareStamps, stampTime } from '../../rows/row.ts';
 import { ReadFlight } from '../requests/read-flight.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { isTooFarAhead } from '../shared/context.ts';
+import { isTooFarAhead, timestampNow } from '../shared/context.ts';
 import type { HintBook } from './hint-book.ts';
 import type { HintTarget, UnreadableHint } from './hint-target.ts';
 
@@ -55,7 +55,7 @@ export class HintMender {
   #ask(target: HintTarget, rowKey: RowKey, hint: UnreadableHint, now: number): void {
     const context = this.#context;
     hint.askAt = now + retryMs;
-    if (hint.since === 0) hint.since = context.wall();
+    if (hint.since === 0) hint.since = timestampNow(context);
     if (this.#claimOf(target, rowKey) === undefined) return;
     const plan = context.plans.of(rowKeySlot(rowKey));
     if (plan.remotesLive.length + (plan.selfIsReplica ? 1 : 0) < context.n) return;

@@ -19,6 +19,9 @@ const clockKnownForMs = 10_000;
 /** ... for so many turns of the pings through all members, which take longer in a large cluster. */
 const clockKnownForTurns = 3;
 
+/** A change of our wall clock against the monotonic one by more than this is a step, milliseconds. */
+const stepMs = 50;
+
 /** A member, as a witness: a `Link`. */
 interface Witness {
   readonly live: boolean;
@@ -30,7 +33,9 @@ export class ClockMajority {
   readonly #limits: NodeLimits;
   readonly #log: Log;
   #knownForMs = clockKnownForMs;
-  /** Most live peers' clocks differed from ours by more than is believed when one answered last. */
+  /** Our wall clock less the monotonic one when `doubted` was last decided. */
+  #baseMs = 0;
+  /** Most live peers' clocks differed from ours by more than is believed, at the last heartbeat answer or step of our clock. */
   doubted = false;
 
   constructor(limits: NodeLimits, log: Log) {
@@ -44,32 +49,31 @@ export class ClockMajority {
     this.#knownForMs = Math.max(clockKnownForMs, clockKnownForTurns * turnMs);
   }
 
-  /** `witness` told what its clock shows; ours shows `wall`. */
-  heard(witness: Witness, all: Iterable<Witness>, now: number, wall: number): void {
-    const doubted = this.isDoubted(all, now, wall);
-    if (doubted === this.doubted) return;
-    this.doubted = doubted;
-    const offsetMs = Math.round(witness.clock.offsetMs(now, wall));
-    const meaning = 'most peers disagree with the clock of this node: it refuses writes until they agree';
-    if (doubted) this.#log.write('alarm', 'clock-doubted', { meaning, offsetMs });
-    else this.#log.write('info', 'clock-trusted', { offsetMs });
+  /** Whether our wall clock was stepped since `doubted` was last decided. */
+  hasStepped(now: number, wall: number): boolean {
+    return Math.abs(wall - now - this.#baseMs) > stepMs;
   }
 
-  /**
-   * Whether most live members' clocks contradict ours at this moment. `doubted` is what the last answer to a
-   * heartbeat showed; this sees a jump of ours at once.
-   */
-  isDoubted(all: Iterable<Witness>, now: number, wall: number): boolean {
-    const { clockOffsetMaxMs } = this.#limits;
+  /** Decides whether most live members' clocks contradict ours, which shows `wall`. */
+  decide(all: Iterable<Witness>, now: number, wall: number): void {
+    this.#baseMs = wall - now;
     let live = 0;
     let far = 0;
-    for (const witness of all) {
-      if (!witness.live || witness.isNewcomer) continue;
+    let offsetMs = 0;
+    for (const { live: isLive, isNewcomer, clock } of all) {
+      if (!isLive || isNewcomer) continue;
       live++;
       // A slow answer is no evidence against our clock unless it would be so however long either way took.
-      if (witness.clock.isSurelyOff(clockOffsetMaxMs, now, wall)) far++;
+      if (!clock.isSurelyOff(this.#limits.clockOffsetMaxMs, now, wall)) continue;
+      far++;
+      offsetMs = Math.round(clock.offsetMs(now, wall));
     }
-    return far * 2 > live;
+    const doubted = far * 2 > live;
+    if (doubted === this.doubted) return;
+    this.doubted = doubted;
+    const meaning = 'most peers disagree with the clock of this node: it refuses writes until they agree';
+    if (doubted) this.#log.write('alarm', 'clock-doubted', { meaning, offsetMs });
+    else this.#log.write('info', 'clock-trusted', {});
   }
 
   /**

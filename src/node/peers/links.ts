@@ -10,6 +10,7 @@
 
 import { assert } from '../../base/assert.ts';
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import type { TimestampOffset } from '../../causality/timestamp-offset.ts';
 import type { Liveness } from '../../coordinator/plan.ts';
 import type { Facts } from '../../membership/entry.ts';
 import { Membership, type MembershipActions, type PeerView } from '../../membership/membership.ts';
@@ -18,6 +19,7 @@ import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId, Transport } from '../../ports/transport.ts';
 import { FlushMarks } from '../../replica/flush-marks.ts';
+import { TIMESTAMP_OFFSET_PROTOCOL, writeTimestampOffset } from '../../wire/clock-messages.ts';
 import { isFrameEmpty, openFrame, PROTOCOL_VERSION, sealFrameInPlace } from '../../wire/frame.ts';
 import { writeGossipHeard, writeGossipProbe } from '../../wire/gossip-messages.ts';
 import { writeFlushedUpTo, writePingHead, writePongHead } from '../../wire/messages.ts';
@@ -46,6 +48,8 @@ export interface LinksOptions {
   readonly random: Random;
   readonly limits: NodeLimits;
   readonly log: Log;
+  /** Told to peers while it is not zero. */
+  readonly offset: TimestampOffset;
   /** Monotonic time of the start. */
   readonly now: number;
 }
@@ -62,6 +66,7 @@ export class Links implements Liveness, MembershipActions {
   readonly #events: LinkEvents;
   readonly #wake: () => void;
   readonly #majority: ClockMajority;
+  readonly #offset: TimestampOffset;
   #dirty: Link[] = [];
   #isTogether = false;
   #pingSequence = 0;
@@ -83,6 +88,7 @@ export class Links implements Liveness, MembershipActions {
     this.#transport = options.transport;
     this.#limits = limits;
     this.#log = options.log;
+    this.#offset = options.offset;
     this.#events = events;
     this.#wake = wake;
     this.#now = now;
@@ -293,6 +299,8 @@ export class Links implements Liveness, MembershipActions {
     link.version = version;
     link.heardAt = now;
     link.resetAt = now;
+    // Before anything else, so that the peer checks and issues timestamps as we do.
+    this.#tellOffset(link);
     this.#membership.answered(link.number, now);
     this.#now = now;
     this.#membership.greet(link.number, now);
@@ -335,8 +343,10 @@ export class Links implements Liveness, MembershipActions {
 
   ping(peer: number): void {
     const link = this.#byNumber[peer];
-    const writer = link === undefined ? undefined : this.#writer(link);
-    if (link === undefined || writer === undefined) return;
+    if (link === undefined) return;
+    this.#tellOffset(link);
+    const writer = this.#writer(link);
+    if (writer === undefined) return;
     this.#pingSequence = (this.#pingSequence + 1) >>> 0;
     link.pingSequence = this.#pingSequence;
     link.clock.asked(this.#pingSequence, this.#now);
@@ -345,6 +355,17 @@ export class Links implements Liveness, MembershipActions {
     this.#writeGossip(writer, link);
     writer.blobEnd(at);
     this.writeFlushes(writer, link);
+  }
+
+  /** The timestamp offset rose: tells all members. */
+  announceOffset(): void {
+    for (const link of this.#links.values()) this.#tellOffset(link);
+  }
+
+  #tellOffset(link: Link): void {
+    if (this.#offset.ms === 0 || link.version < TIMESTAMP_OFFSET_PROTOCOL) return;
+    const writer = this.#writer(link);
+    if (writer !== undefined) writeTimestampOffset(writer, this.#offset);
   }
 
   /** Tells a peer of databases that were emptied further than all were. */
@@ -435,8 +456,7 @@ export class Links implements Liveness, MembershipActions {
     this.#membership.answered(link.number, now);
     link.clock.answered(sequence, theirs, now);
     link.isNewcomer = false;
-    // Even if that said nothing new: our own clock may have jumped.
-    this.#majority.heard(link, this.#links.values(), now, wall);
+    this.#majority.decide(this.#links.values(), now, wall);
   }
 
   /** See `ClockMajority.doubted`. */
@@ -444,9 +464,11 @@ export class Links implements Liveness, MembershipActions {
     return this.#majority.doubted;
   }
 
-  /** See `ClockMajority.isDoubted`. */
+  /** Returns `clockDoubted`, decided again if our clock was stepped: a step is noticed before a timestamp is made from it. */
   isClockDoubted(now: number, wall: number): boolean {
-    return this.#majority.isDoubted(this.#links.values(), now, wall);
+    const majority = this.#majority;
+    if (majority.hasStepped(now, wall)) majority.decide(this.#links.values(), now, wall);
+    return majority.doubted;
   }
 
   /** See `ClockMajority.isConfirmed`. */
@@ -470,6 +492,7 @@ export class Links implements Liveness, MembershipActions {
     this.#now = now;
     this.#wall = wall;
     this.#flushes = flushes;
+    this.isClockDoubted(now, wall);
     for (const link of this.#links.values()) {
       if (!link.up) continue;
       if (link.isLate) this.#hurry(link);

@@ -56,6 +56,7 @@ import type { Link } from '../peers/links.ts';
 import { areUpgraded, policiesToldTo } from '../peers/protocol-5.ts';
 import type { Policies } from '../requests/policies.ts';
 import type { NodeContext } from '../shared/context.ts';
+import { timestampNow } from '../shared/context.ts';
 
 export const policiesKey: ByteString = `${META_PREFIX}policies`;
 
@@ -141,6 +142,11 @@ export class PolicyHandler implements FamilyHandler {
     this.#laid = document;
     this.#observe(document.rules());
     this.#apply(document);
+  }
+
+  /** The greatest timestamp of a change that was made or seen here, milliseconds. */
+  get timestampUsed(): number {
+    return this.#hlc.time;
   }
 
   /** Changes made here from now on are later than these. */
@@ -243,7 +249,7 @@ export class PolicyHandler implements FamilyHandler {
   #take(lines: readonly Line[], done: PolicyDone): void {
     const context = this.#context;
     const rules = lines.map(({ noteAt, ...line }): StampedRule => {
-      const stamp = { ...this.#hlc.next(Math.floor(context.wall())), node: context.self };
+      const stamp = { ...this.#hlc.next(Math.floor(timestampNow(context))), node: context.self };
       return { ...line, ...stamp, ...(noteAt === undefined ? {} : { note: noteAt(stamp) }) };
     });
     this.#storing++;
@@ -267,13 +273,13 @@ export class PolicyHandler implements FamilyHandler {
   /** Why nothing can be changed now. */
   #refusal(): CodedError | undefined {
     if (!this.open) return refuse('unavailable', 'this node is starting or stopping');
-    if (this.#context.links.clockDoubted) {
+    if (this.#context.links.isClockDoubted(this.#context.now(), this.#context.wall())) {
       return refuse('clock-offset', 'the clock of this node differs from most others: use another node');
     }
-    const aheadMs = this.#hlc.time - this.#context.wall();
+    const aheadMs = this.#hlc.time - timestampNow(this.#context);
     if (aheadMs > this.#context.limits.clockOffsetMaxMs) {
       // A line from the future, told by a clock that has gone back since: another would be believed by nobody.
-      const message = `a policy known here is stamped ${Math.ceil(aheadMs)} ms ahead of this node's clock, and others would not take a later one: use another node`;
+      const message = `a policy known here is stamped ${Math.ceil(aheadMs)} ms ahead of this node's clock, and others would not take a later one: try again in a few seconds`;
       return refuse('clock-offset', message);
     }
     if (this.#underway.size + this.#storing >= changesMax) {
@@ -455,8 +461,8 @@ export class PolicyHandler implements FamilyHandler {
 
   /** Those whose time lies not further ahead of our clock than we believe anyone: one bad clock must not win for years. */
   #believed(link: Link, rules: readonly WiredRule[]): readonly WiredRule[] {
-    const { limits, log, now, wall } = this.#context;
-    const timeMax = wall() + limits.clockOffsetMaxMs;
+    const { limits, log, now } = this.#context;
+    const timeMax = timestampNow(this.#context) + limits.clockOffsetMaxMs;
     const believed = rules.filter(({ time }) => time <= timeMax);
     if (believed.length < rules.length && now() >= this.#warnAt) {
       this.#warnAt = now() + warnIntervalMs;

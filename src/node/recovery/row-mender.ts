@@ -27,7 +27,7 @@ import type { Row, Stamp } from '../../rows/row.ts';
 import type { Policies } from '../requests/policies.ts';
 import { ReadFlight } from '../requests/read-flight.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { isTooFarAhead, observeStamp } from '../shared/context.ts';
+import { isTooFarAhead, observeStamp, timestampNow } from '../shared/context.ts';
 
 /** Keys that are queued. */
 const keysMax = 10_000;
@@ -123,8 +123,8 @@ export class RowMender {
     if (isTooFarAhead(context, stamp)) return;
     observeStamp(context, stamp);
     const isOver = afterMs > context.limits.requestTimeoutMs;
-    const wall = isOver ? Number.POSITIVE_INFINITY : context.wall();
-    if (!context.replica.replaceDamaged(rowKey, row, wall)) return;
+    const now = isOver ? Number.POSITIVE_INFINITY : timestampNow(context);
+    if (!context.replica.replaceDamaged(rowKey, row, now)) return;
     this.mended++;
     this.#damaged.delete(rowKey);
   }

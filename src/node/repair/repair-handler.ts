@@ -26,6 +26,7 @@ import type { RepairStatus } from '../api/status.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
+import { timestampNow } from '../shared/context.ts';
 import { Descents } from './descent.ts';
 import type { PartitionOutcome } from './outcome.ts';
 import { PeerBook } from './peer-book.ts';
@@ -155,7 +156,7 @@ export class RepairHandler implements FamilyHandler {
    * is equal. `progress` is called now and then, `done` once.
    */
   request(demand: RepairDemand, progress: (progress: RepairProgress) => void, done: RepairDone): void {
-    const run = new RepairRun(this.#context.now(), this.#context.wall(), progress, done);
+    const run = new RepairRun(this.#context.now(), timestampNow(this.#context), progress, done);
     const { partitions, peers, all } = demand;
     for (const [id, handler] of this.#peers) {
       if (peers !== undefined && !peers.includes(id)) continue;
@@ -484,6 +485,7 @@ export class RepairHandler implements FamilyHandler {
   /** Age of the oldest row that a member was found to lack and was not given yet, milliseconds; 0 for none. */
   lagMs(peer: NodeId): number {
     const oldest = this.#peers.get(peer)?.book.oldestLackingTime() ?? Number.POSITIVE_INFINITY;
-    return oldest === Number.POSITIVE_INFINITY ? 0 : Math.max(0, this.#context.wall() - oldest);
+    const { wall, identity } = this.#context;
+    return oldest === Number.POSITIVE_INFINITY ? 0 : Math.max(0, wall() - identity.offset.wallOf(oldest));
   }
 }

@@ -20,7 +20,7 @@ import { rowKeySlot, slotStart } from '../../rows/key.ts';
 import type { Row, Stamp } from '../../rows/row.ts';
 import { isRowIntact, ROW_HEADER_BYTES, rowStamp } from '../../rows/row.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { isTooFarAhead, observeStamp } from '../shared/context.ts';
+import { isTooFarAhead, observeStamp, timestampNow } from '../shared/context.ts';
 import type { Budget, Throttle } from '../shared/throttle.ts';
 import type { LocalRows, Need, PageDone, RepairDone, RowCallback } from './ports.ts';
 import { RowCopier } from './row-copier.ts';
@@ -86,6 +86,7 @@ export class RepairRows implements LocalRows {
   readonly #damaged: Set<RowKey> = new Set();
   /** The horizons that the leaves were weighed by, and how many changes of the flush marks. */
   readonly #horizons: Float64Array;
+  #offsetMs = 0;
   #flushes = 0;
   /** Rows taken from peers, a partition: altogether, and by peer. */
   readonly #taken: Uint32Array;
@@ -196,10 +197,11 @@ export class RepairRows implements LocalRows {
     return { since, unmarkedSince: rescan ? Number.POSITIVE_INFINITY : scrubBefore, whole };
   }
 
-  /** What counts as gone depends on flush marks and horizon: where they rose, leaves are out of date. */
+  /** What counts as gone depends on flush marks, the timestamp offset and the horizon: where they rose, leaves are out of date. */
   #followHorizons(slots: readonly SlotRange[]): void {
-    const { replica } = this.#context;
-    if (replica.flushes.changes !== this.#flushes) {
+    const { replica, identity } = this.#context;
+    if (replica.flushes.changes !== this.#flushes || identity.offset.ms !== this.#offsetMs) {
+      this.#offsetMs = identity.offset.ms;
       this.#flushes = replica.flushes.changes;
       this.#forest.markRange(0, SLOT_COUNT);
     }
@@ -420,16 +422,16 @@ export class RepairRows implements LocalRows {
 
   raiseHorizon(partition: number, time: number, done: RepairDone): void {
     // No horizon lies in the future: behind such a one every write would be too late.
-    if (time > this.#context.wall()) {
+    if (time > timestampNow(this.#context)) {
       done(new CodedError('clock-offset', 'none', 'the horizon of a peer lies in the future'));
       return;
     }
-    this.#context.replica.raiseHorizon(partition, time, { stored: done }, this.#context.wall());
+    this.#context.replica.raiseHorizon(partition, time, { stored: done }, timestampNow(this.#context));
   }
 
   raiseFence(partition: number, time: number): boolean {
     const { replica } = this.#context;
-    if (time <= replica.horizons.fenceOf(partition) || time > this.#context.wall()) return false;
+    if (time <= replica.horizons.fenceOf(partition) || time > timestampNow(this.#context)) return false;
     replica.raiseFence(partition, time, { stored: () => undefined });
     return true;
   }

@@ -24,15 +24,15 @@ export class RepairRun implements RepairProgress {
   readonly beganAt: number;
   readonly #progress: (progress: RepairProgress) => void;
   readonly #done: RepairDone;
-  readonly #wall: number;
+  readonly #upTo: number;
   #error: CodedError | undefined = undefined;
   #begun = false;
   #ended = false;
 
-  /** @param wall what was written by then is made equal: later writes may be under way for ever */
-  constructor(now: number, wall: number, progress: (progress: RepairProgress) => void, done: RepairDone) {
+  /** @param upTo a timestamp: what was written by then is made equal: later writes may be under way for ever */
+  constructor(now: number, upTo: number, progress: (progress: RepairProgress) => void, done: RepairDone) {
     this.beganAt = now;
-    this.#wall = wall;
+    this.#upTo = upTo;
     this.#progress = progress;
     this.#done = done;
   }
@@ -56,7 +56,7 @@ export class RepairRun implements RepairProgress {
   isDone(outcome: PartitionOutcome): boolean {
     const { compared, unresolved, damaged, horizonOurs, horizonTheirs, oldestDifferenceTime } = outcome;
     const isWhole = compared && unresolved === 0 && damaged === 0 && horizonOurs === horizonTheirs;
-    return isWhole && outcome.differing > 0 && oldestDifferenceTime > this.#wall;
+    return isWhole && outcome.differing > 0 && oldestDifferenceTime > this.#upTo;
   }
 
   /** A comparison of a pair ended, well or not. */

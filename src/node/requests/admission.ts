@@ -9,7 +9,7 @@ import { reachableNodes } from '../../coordinator/plan.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { quorumOf } from '../../coordinator/policy.ts';
 import { KEY_BYTES_MAX, type RequestOptions } from '../api/api.ts';
-import type { NodeContext } from '../shared/context.ts';
+import { clockDoubtedError, type NodeContext } from '../shared/context.ts';
 import type { Policies } from './policies.ts';
 import type { Rounds } from './rounds.ts';
 
@@ -59,6 +59,7 @@ export class Admission {
   /** The error for a request that cannot even begin, or undefined. `forWrite`: it would change data. */
   refusal(key: ByteString, forWrite: boolean): CodedError | undefined {
     const context = this.#context;
+    const { links } = context;
     const outcome = forWrite ? 'fail' : 'none';
     if (!this.open) {
       return new CodedError('unavailable', outcome, `${this.refusalWords}; nothing was done`);
@@ -70,10 +71,9 @@ export class Admission {
         `the storage of this node failed: ${context.replica.failure.message}`,
       );
     }
-    if (forWrite && context.links.clockDoubted) {
-      const message = `the clock of this node differs from most others by more than ${context.limits.clockOffsetMaxMs} ms; nothing was written; use another node`;
-      return new CodedError('clock-offset', outcome, message);
-    }
+    // A clock that was just corrected is trusted again at once.
+    if (forWrite && links.clockDoubted && links.isClockDoubted(context.now(), context.wall()))
+      return clockDoubtedError(context, 'written');
     if (this.isFull) {
       context.tally.failuresOverload++;
       return new CodedError(

@@ -26,7 +26,7 @@ import { writeFlushedUpTo } from '../../wire/messages.ts';
 import type { FlushDone } from '../api/api.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { deadlineError, observeStamp } from '../shared/context.ts';
+import { clockDoubtedError, deadlineError, observeStamp } from '../shared/context.ts';
 import { Flight } from '../shared/flights.ts';
 import { nextStamp } from './write-parts.ts';
 
@@ -92,9 +92,7 @@ export class FlushFlight extends Flight implements StoredWaiter {
   start(): void {
     const context = this.#context;
     if (context.links.isClockDoubted(context.now(), context.wall())) {
-      const { clockOffsetMaxMs } = context.limits;
-      const message = `the clock of this node differs from most others by more than ${clockOffsetMaxMs} ms; nothing was flushed; use another node`;
-      this.#answer(new Coded('clock-offset', 'fail', message));
+      this.#answer(clockDoubtedError(context, 'flushed'));
       return;
     }
     const live = [...context.links.all()].filter((link) => link.live);

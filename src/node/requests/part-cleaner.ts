@@ -74,6 +74,11 @@ export class PartCleaner {
     return horizons.horizonOf(horizons.partitionOf(slot)) - clockOffsetMaxMs - requestTimeoutMs;
   }
 
+  /** The wall time up to which expiry times are settled, given `#settledUpTo`, which is a timestamp. */
+  #expiredBy(settledUpTo: number): number {
+    return settledUpTo - this.#context.identity.offset.ms;
+  }
+
   /** Told of rows as the regular walk reads them. */
   met(entries: readonly StorageEntry[]): void {
     const { plans, self } = this.#context;
@@ -85,7 +90,7 @@ export class PartCleaner {
       const element = rowKeyElement(key);
       const head = key.slice(0, -element.length);
       const series = seriesOf(element);
-      if (this.#jobs.has(head + series) || this.#isTold(head, series, settledUpTo)) continue;
+      if (this.#jobs.has(head + series) || this.#isTold(head, series, this.#expiredBy(settledUpTo))) continue;
       this.#begin(head, series, settledUpTo);
     }
   }
@@ -171,6 +176,10 @@ export class PartCleaner {
   /** Which values in parts a head leaves alive. Without a head, those that are too recent to be sure that none will arrive. */
   #aliveUnder({ head: rowKey, settledUpTo }: Job, head: Row | undefined): IsAlive {
     if (head === undefined) return ({ event }) => event.time > settledUpTo;
-    return isAliveInPart(versionsOfRow(head), settledUpTo, this.#context.replica.flushes.of(rowKey));
+    return isAliveInPart(
+      versionsOfRow(head),
+      this.#expiredBy(settledUpTo),
+      this.#context.replica.flushes.of(rowKey),
+    );
   }
 }

@@ -40,7 +40,7 @@ import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import { knowsRecords } from '../peers/protocol-5.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { isTooFarAhead, observeRow, observeStamp } from '../shared/context.ts';
+import { isTooFarAhead, losesToFuture, observeRow, observeStamp } from '../shared/context.ts';
 import { OwedStored } from '../shared/owed-stored.ts';
 import {
   readUpdateCall,
@@ -260,6 +260,10 @@ export class PeerHandler implements MessageHandler<Link> {
     }
     if (!isRowIntact(rowKey, row)) {
       this.#refuse(link, id, 'corrupt');
+      return;
+    }
+    if (id !== 0 && losesToFuture(context, rowKey, row)) {
+      this.#refuse(link, id, 'clock-offset');
       return;
     }
     const owed = id === 0 ? undefined : new OwedStored(context, link, id);

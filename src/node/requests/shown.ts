@@ -71,7 +71,10 @@ export function versionsShown(
   }
   if (versions.length > 1) context.tally.siblingsMet++;
   return {
-    versions: versions.map(({ event, value }) => ({ ...value, time: event.time })),
+    versions: versions.map(({ event, value }) => ({
+      ...value,
+      time: context.identity.offset.wallOf(event.time),
+    })),
     context: encodeContext(rowKey, versionsOfRow(row)),
   };
 }

@@ -67,8 +67,12 @@ function bodyOf({ kind, expireAt }: Collection): RowBody | undefined {
 }
 
 /** A collection that is kept in mind keeps this, and nothing else of the round. */
-function marksOf(identity: NodeContext['identity'], wall: number): () => WriterMark {
-  return () => ({ ...identity.hlc.next(wall), actor: identity.actor });
+function marksOf(context: NodeContext): () => WriterMark {
+  const { identity, links, now } = context;
+  const wall = context.wall();
+  // The write of a node with a doubted clock is refused; its logical clock must not keep the wrong time.
+  const time = links.isClockDoubted(now(), wall) ? 0 : wall + identity.offset.ms;
+  return () => ({ ...identity.hlc.next(time), actor: identity.actor });
 }
 
 /** What became of the write of a key. */
@@ -258,7 +262,7 @@ export class ProgramView implements KeysView {
     const opened = this.#opened?.get(state);
     if (opened !== undefined) return opened.collection;
     const written = this.#writtenOf(state);
-    const { identity, collections, limits, replica, topology, n } = this.#context;
+    const { collections, limits, replica, topology, n } = this.#context;
     const flushedUpTo = replica.flushes.of(state.rowKey);
     const collection =
       written === undefined
@@ -272,7 +276,7 @@ export class ProgramView implements KeysView {
       throw new KeyUnknown();
     };
     collection.onLost = onLost;
-    collection.mark = marksOf(identity, this.wall);
+    collection.mark = marksOf(this.#context);
     const policy = this.#policyOf(key);
     // Where there is one replica, a stand-in may change it too.
     collection.mayReaffirm = topology.members.length > 1 && !isSerial(policy, n);

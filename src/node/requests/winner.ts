@@ -17,7 +17,7 @@ import { isMade } from '../../rows/siblings.ts';
 import { writeFlushedUpTo, writeHand, writeWrite } from '../../wire/messages.ts';
 import { databaseToldTo } from '../peers/protocol-5.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { isTooFarAhead, observeRow, observeStamp, quorumError } from '../shared/context.ts';
+import { isTooFarAhead, observeRow, observeStamp, quorumError, timestampNow } from '../shared/context.ts';
 
 /** Whether so many owners of a list are known to hold the winner that every later read of it meets one. */
 export function isWinnerHeld(core: ReadCore, policy: Policy, list: readonly NodeId[]): boolean {
@@ -95,7 +95,7 @@ export function mendWithWinner(
   if (isTooFarAhead(context, stamp)) return;
   observeStamp(context, stamp);
   if (isLinearizable(policy, context.n)) {
-    if (context.replica.replaceDamaged(rowKey, row, context.wall())) context.tally.repairsAfter++;
+    if (context.replica.replaceDamaged(rowKey, row, timestampNow(context))) context.tally.repairsAfter++;
   } else if (row !== undefined) {
     // Who asked fewer, or stand-ins, may not have met the newest row: only what is not older takes its place.
     context.tally.repairsAfter++;

@@ -8,22 +8,25 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { StampParts } from '../../rows/row.ts';
 import { isSiblingsRow } from '../../rows/siblings.ts';
-import type { NodeContext } from '../shared/context.ts';
+import { clockDoubtedError, clockSetBackMs, type NodeContext } from '../shared/context.ts';
 
 /**
  * The next stamp of this node.
  * @param doing what it would be for: `takes no writes`
  * @param done what was not done, for the error: `written`
- * @throws CodedError `clock-offset` if our clock was ahead and went back: stamps must go on upwards, and nobody
- *   would believe them; and what the identity says when no counters are left for the moment
+ * @throws CodedError `clock-offset` if our clock contradicts most peers, or was set back and the timestamp offset has not been
+ *   raised yet; and what the identity says when no counters are left for the moment
  */
 export function nextStamp(context: NodeContext, doing: string, done: string): StampParts {
-  const aheadMs = context.identity.hlc.time - context.wall();
-  if (aheadMs > context.limits.clockOffsetMaxMs) {
-    const message = `the clock of this node went back by about ${aheadMs} ms and it ${doing} until it has caught up; nothing was ${done}; use another node`;
+  const wall = context.wall();
+  if (context.links.isClockDoubted(context.now(), wall)) throw clockDoubtedError(context, done);
+  const now = wall + context.identity.offset.ms;
+  const behindMs = clockSetBackMs(context, now);
+  if (behindMs > 0) {
+    const message = `the clock of this node went back by about ${behindMs} ms and it ${doing} until the cluster has adjusted its timestamps; nothing was ${done}; try again in a few seconds`;
     throw new CodedError('clock-offset', 'fail', message);
   }
-  return context.identity.next(context.wall(), context.replica);
+  return context.identity.next(now, context.replica);
 }
 
 /** How many owners of a list a row can be sent to at this moment, with `standIns` for the others. */

@@ -12,8 +12,9 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionReadiness } from '../../replica/partition-readiness.ts';
 import type { RedoRecords } from '../../replica/redo-records.ts';
 import type { Replica } from '../../replica/replica.ts';
+import type { RowKey } from '../../rows/key.ts';
 import type { Row, Stamp } from '../../rows/row.ts';
-import { rowStamp, stampTime } from '../../rows/row.ts';
+import { rowStamp, rowTime, stampTime } from '../../rows/row.ts';
 import { hasActor, isSiblingsRow, writesIn } from '../../rows/siblings.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeLimits } from '../api/options.ts';
@@ -65,13 +66,45 @@ export interface NodeContext {
   readonly throttle: Throttle;
   /** Monotonic milliseconds. */
   now(): number;
-  /** Wall milliseconds. */
+  /** Wall milliseconds, for expiry and display. Timestamps are compared with `timestampNow`. */
   wall(): number;
+}
+
+/** The present as a timestamp, milliseconds: the wall clock plus the timestamp offset of the cluster. */
+export function timestampNow(context: Pick<NodeContext, 'wall' | 'identity'>): number {
+  return context.wall() + context.identity.offset.ms;
+}
+
+/** How far the clock is behind the timestamps that this node has used, milliseconds; 0 while peers would tolerate the difference. */
+export function clockSetBackMs(context: NodeContext, now: number = timestampNow(context)): number {
+  const { hlc, timestampUsed } = context.identity;
+  const behindMs = Math.max(hlc.time, timestampUsed) - now;
+  return behindMs > context.limits.clockOffsetMaxMs ? behindMs : 0;
 }
 
 /** Whether a stamp lies further ahead of our clock than we believe anyone. */
 export function isTooFarAhead(context: NodeContext, stamp: Stamp): boolean {
-  return stampTime(stamp) > context.wall() + context.limits.clockOffsetMaxMs;
+  return stampTime(stamp) > timestampNow(context) + context.limits.clockOffsetMaxMs;
+}
+
+/**
+ * Whether a row would lose against one that was stamped while this node's clock was ahead. Such a write must not be acknowledged: it is
+ * the later of the two. Possible only until the timestamp offset has been raised and the writes under way at that moment have ended.
+ */
+export function losesToFuture(context: NodeContext, rowKey: RowKey, row: Row): boolean {
+  const { identity, limits, replica } = context;
+  // The usual case, without a look at the clock: nothing held here is much newer than the row.
+  if (identity.hlc.time <= rowTime(row) + limits.clockOffsetMaxMs) return false;
+  const isJustRaised = context.now() - identity.offsetRaisedAt < limits.requestTimeoutMs;
+  if (!isJustRaised && clockSetBackMs(context) === 0) return false;
+  try {
+    const held = replica.held(rowKey);
+    const heldTime = held === undefined ? stampTime(replica.flushes.of(rowKey)) : rowTime(held);
+    return heldTime > rowTime(row) + limits.clockOffsetMaxMs;
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    return false;
+  }
 }
 
 /** Takes note of a stamp from elsewhere, unless its clock is beyond belief. */
@@ -123,6 +156,12 @@ export function quorumError(
       `${they} just starting, or being made whole after a loss of data`;
   }
   return new CodedError('quorum-unreachable', outcome, message);
+}
+
+/** The error of a node whose clock most peers contradict. @param done what was not done: `written` */
+export function clockDoubtedError({ limits }: NodeContext, done: string): CodedError {
+  const message = `the clock of this node differs from most others by more than ${limits.clockOffsetMaxMs} ms; nothing was ${done}; use another node`;
+  return new CodedError('clock-offset', 'fail', message);
 }
 
 /** The error for a flight that is given up: its time is over, or the node stops. */

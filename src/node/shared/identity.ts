@@ -16,6 +16,7 @@ import { CodedError } from '../../base/errors.ts';
 import { sealed, unsealed } from '../../base/sealed-note.ts';
 import type { HlcReading } from '../../causality/hlc.ts';
 import { Hlc } from '../../causality/hlc.ts';
+import { TimestampOffset } from '../../causality/timestamp-offset.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage, StorageWrite } from '../../ports/storage.ts';
 import type { Replica } from '../../replica/replica.ts';
@@ -36,6 +37,8 @@ const blocksSkippedMax = 1 << 12;
 const identityBytes = 16;
 /** The mark. */
 const clockBytes = 8;
+/** The mark and the timestamp offset, where that is not zero. */
+const clockWithOffsetBytes = 20;
 
 const markNone: HlcReading = { time: 0, logical: 0 };
 
@@ -52,13 +55,17 @@ export function compareMarks(a: HlcReading, b: HlcReading): number {
 interface ClockFound {
   readonly mark: HlcReading;
   readonly damaged: boolean;
+  readonly offset?: Pick<TimestampOffset, 'ms' | 'since'>;
 }
 
 function clockFound(storage: Storage): ClockFound {
   const note = storage.get(clockKey);
   if (note === undefined) return { mark: markNone, damaged: false };
-  const body = unsealed(note, clockBytes);
-  return body === undefined ? { mark: markNone, damaged: true } : { mark: readMark(body), damaged: false };
+  const body = unsealed(note, clockBytes) ?? unsealed(note, clockWithOffsetBytes);
+  if (body === undefined) return { mark: markNone, damaged: true };
+  const found = { mark: readMark(body), damaged: false };
+  if (body.length === clockBytes) return found;
+  return { ...found, offset: { ms: readU48(body, 8), since: readU48(body, 14) } };
 }
 
 /** What the identity note says; undefined if it is damaged. */
@@ -97,6 +104,12 @@ export class Identity {
   /** How often this node lost its disk, as far as is known. */
   generation = 0;
   readonly hlc: Hlc = new Hlc();
+  /** Added to the wall clock to make timestamps. Stored with every batch, so no row is on disk without the offset it was accepted under. */
+  readonly offset: TimestampOffset = new TimestampOffset();
+  /** Monotonic time at which the offset last rose in this run. */
+  offsetRaisedAt: number = Number.NEGATIVE_INFINITY;
+  /** The greatest timestamp in use outside rows, milliseconds, as of the last tick (`clock-recovery.ts`). */
+  timestampUsed = 0;
   opened: OpenedIdentity = {
     isNew: true,
     isDamaged: false,
@@ -119,6 +132,12 @@ export class Identity {
   #reservedHanded = 0;
   #reserving = false;
   #generationDurable = -1;
+
+  /** Reads the timestamp offset back. Call before any stored row is judged. */
+  loadOffset(storage: Storage): void {
+    const { offset } = clockFound(storage);
+    if (offset !== undefined) this.offset.raise(offset.ms, offset.since);
+  }
 
   /** Reads the identity and the clock back, or draws a new actor. Nothing is stored yet. */
   open(storage: Storage, random: Random): void {
@@ -212,10 +231,11 @@ export class Identity {
 
   /**
    * The next stamp of this actor: greater than all it issued or observed.
+   * @param now the wall clock plus the offset, milliseconds
    * @throws CodedError `unavailable` when the reserved counters are used up and storage does not
    *   grant more, or while it is not known whether some were issued before.
    */
-  next(wall: number, replica: Replica): StampParts {
+  next(now: number, replica: Replica): StampParts {
     if (this.#counter >= this.#reserved || !this.isSettled) {
       throw new CodedError(
         'unavailable',
@@ -229,7 +249,7 @@ export class Identity {
     if (!this.#reserving && this.#reserved - counter < reservationSize / 2) {
       this.#reserve(replica, this.#reserved + reservationSize, () => {});
     }
-    const { time, logical } = this.hlc.next(wall);
+    const { time, logical } = this.hlc.next(now);
     return { time, logical, actor: this.actor, counter };
   }
 
@@ -251,14 +271,19 @@ export class Identity {
     return encodeStamp({ time: this.hlc.time, logical: this.hlc.logical, actor: 0, counter: 0 });
   }
 
-  /** The note that goes with every batch: the clock's high-water mark. */
+  /** The note that goes with every batch: the clock's high-water mark and the timestamp offset. */
   clockNote(): StorageWrite {
     const { time, logical } = this.hlc;
     this.#markHanded = { time, logical };
-    const value = new Uint8Array(clockBytes);
+    const { ms, since } = this.offset;
+    const value = new Uint8Array(ms === 0 ? clockBytes : clockWithOffsetBytes);
     writeU48(value, 0, time);
     value[6] = logical >>> 8;
     value[7] = logical;
+    if (ms !== 0) {
+      writeU48(value, 8, ms);
+      writeU48(value, 14, since);
+    }
     return { key: clockKey, value: sealed(value) };
   }
 

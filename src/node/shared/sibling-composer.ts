@@ -119,7 +119,8 @@ export class SiblingComposer {
    */
   seen(context: ComposerContext, rowKey: RowKey, bytes: Uint8Array | undefined): CausalContext {
     if (bytes === undefined || bytes.length === 0) return CONTEXT_NONE;
-    const seen = decodeContext(rowKey, bytes, context.wall() + context.limits.clockOffsetMaxMs);
+    const now = context.wall() + context.identity.offset.ms;
+    const seen = decodeContext(rowKey, bytes, now + context.limits.clockOffsetMaxMs);
     const latest = latestOf(seen);
     if (latest !== undefined) context.identity.hlc.observe(latest.time, latest.logical);
     return seen;
@@ -183,7 +184,7 @@ export class SiblingComposer {
         ? this.#asGuarded(context, vector, stamp)
         : this.#eventOf(context, rowKey, isReplica, vector, stamp));
     const bases: Map<RowKey, Stamp> = new Map();
-    const rows = collection.rowsOfChange(rowKey, seen, held, event, prune, bases);
+    const rows = collection.rowsOfChange(rowKey, seen, held, event, prune, bases, context.identity.offset.ms);
     if (isReplica && own !== undefined) bases.set(rowKey, rowStamp(own));
     return { rows, bases };
   }

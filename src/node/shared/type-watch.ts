@@ -7,6 +7,7 @@
  * string late. Under a linearizable policy no two writes are at once.
  */
 
+import type { TimestampOffset } from '../../causality/timestamp-offset.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Log } from '../../ports/log.ts';
 import type { TypeWatcher } from '../../replica/replica-options.ts';
@@ -27,6 +28,7 @@ export class TypeWatch implements TypeWatcher {
   readonly #log: Log;
   readonly #lateMs: number;
   readonly #isSerial: (rowKey: RowKey) => boolean;
+  readonly #offset: TimestampOffset;
   #alarmAt = Number.NEGATIVE_INFINITY;
 
   /** @param isSerial whether the policy of a key is linearizable */
@@ -34,8 +36,10 @@ export class TypeWatch implements TypeWatcher {
     { clock, log }: NodePorts,
     limits: NodeLimits,
     tally: Pick<NodeCounters, 'typeConflicts'>,
+    offset: TimestampOffset,
     isSerial: (rowKey: RowKey) => boolean,
   ) {
+    this.#offset = offset;
     this.#isSerial = isSerial;
     this.#tally = tally;
     this.#clock = clock;
@@ -44,7 +48,7 @@ export class TypeWatch implements TypeWatcher {
   }
 
   isLate(row: Row): boolean {
-    return this.#clock.wall() - rowTime(row) > this.#lateMs;
+    return this.#clock.wall() + this.#offset.ms - rowTime(row) > this.#lateMs;
   }
 
   merged(rowKey: RowKey, held: Row, row: Row, merged: Row, flushedUpTo: Stamp): void {

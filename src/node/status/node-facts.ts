@@ -8,13 +8,15 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { MemberView, NodeApi, NodeFigures } from '../api/api.ts';
 import type { NodePorts } from '../api/options.ts';
 import type { NodeStatus } from '../api/status.ts';
+import { REFUSED_RECENTLY_MS } from '../api/verdict.ts';
+import type { ClockRecovery } from '../clocks/clock-recovery.ts';
 import type { HintHandler } from '../handoff/hint-handler.ts';
 import { memberViews } from '../peers/member-views.ts';
 import type { DiskLossDetector } from '../recovery/disk-loss-detector.ts';
 import type { RepairHandler } from '../repair/repair-handler.ts';
 import type { Policies } from '../requests/policies.ts';
 import type { Requests } from '../requests/requests.ts';
-import type { NodeContext } from '../shared/context.ts';
+import { clockSetBackMs, type NodeContext } from '../shared/context.ts';
 import type { HorizonHandler } from '../tombstones/horizon-handler.ts';
 import type { TopologyHandler } from '../topology/topology-handler.ts';
 import { nodeStatus } from './node-status.ts';
@@ -31,6 +33,7 @@ export interface TellingParts {
   readonly hints: HintHandler;
   readonly repair: RepairHandler;
   readonly horizon: HorizonHandler;
+  readonly clocks: ClockRecovery;
   readonly diskLoss: DiskLossDetector;
   readonly policies: Policies;
   readonly topologyHandler: TopologyHandler;
@@ -40,6 +43,9 @@ export class NodeFacts {
   readonly #parts: TellingParts;
   readonly #startedAt: number;
   #toldAt = Number.NEGATIVE_INFINITY;
+  /** Requests and rows refused for overload as of the last tick, and when that count last rose. */
+  #overloads = 0;
+  #overloadedAt = Number.NEGATIVE_INFINITY;
   #reach: Reach | undefined = undefined;
   /** What the reach follows from, as it was when it was found out. */
   #reachFrom: readonly unknown[] = [];
@@ -49,8 +55,12 @@ export class NodeFacts {
     this.#startedAt = parts.context.now();
   }
 
-  /** Tells gossip of this node, now and then. */
+  /** Notes overload, and tells gossip of this node now and then. */
   tick(now: number): void {
+    const { tally, replica } = this.#parts.context;
+    const overloads = tally.failuresOverload + replica.rowsRefusedFull;
+    if (overloads !== this.#overloads) this.#overloadedAt = now;
+    this.#overloads = overloads;
     if (now - this.#toldAt >= factsIntervalMs) this.tell();
   }
 
@@ -103,8 +113,9 @@ export class NodeFacts {
 
   /** @param node the node itself, as those see it who ask. */
   status(node: NodeApi): NodeStatus {
-    const { context, storage, hints, repair, horizon, diskLoss, policies } = this.#parts;
+    const { context, storage, hints, repair, horizon, clocks, diskLoss, policies } = this.#parts;
     const { links, replica, siblings, unsafeUpdates, limits } = context;
+    const byMs = clockSetBackMs(context);
     return nodeStatus({
       node,
       uptimeMs: context.now() - this.#startedAt,
@@ -112,6 +123,8 @@ export class NodeFacts {
       storage,
       failure: replica.failure,
       clockDoubted: links.clockDoubted,
+      clockSetBack: byMs === 0 ? undefined : { byMs, waitsFor: clocks.olderMember },
+      isOverloaded: context.now() - this.#overloadedAt < REFUSED_RECENTLY_MS,
       hasOpenRecords: context.records.areOpen,
       clockOffsetOf: (id) => links.clockOffsetOf(id, context.now(), context.wall()),
       hints: hints.status(),

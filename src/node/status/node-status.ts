@@ -23,20 +23,19 @@ import type {
   StorageStatus,
   UnsafeUpdatesStatus,
 } from '../api/status.ts';
-import { isSettled, reasonsOf, verdictOf } from '../api/verdict.ts';
+import { isSettled, reasonsOf, type VerdictContext, verdictOf } from '../api/verdict.ts';
 import type { DiskLossFigures } from '../recovery/disk-loss-detector.ts';
 import type { HorizonStatus } from '../tombstones/horizon-handler.ts';
 import type { Reach } from './reach.ts';
 
 /** What the parts of a node say, as they say it. */
-export interface StatusParts {
+export interface StatusParts extends VerdictContext {
   readonly node: NodeApi;
   readonly uptimeMs: number;
   readonly reach: Reach;
   readonly storage: Pick<Storage, 'engine' | 'durable'>;
   /** Why storage is not believed any more. */
   readonly failure: CodedError | undefined;
-  readonly clockDoubted: boolean;
   /** A strict write waits to be merged into the rows of this node. */
   readonly hasOpenRecords: boolean;
   /** A member's clock less ours, milliseconds; null while it is not known. */
@@ -78,7 +77,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     ...(policies === undefined ? {} : { policies }),
     ...(unsafeUpdates.length === 0 ? {} : { unsafeUpdates }),
   };
-  const reasons = reasonsOf(findings, { clockDoubted: parts.clockDoubted });
+  const reasons = reasonsOf(findings, parts);
   // A table that names somebody who is gone is left behind as soon as the next change, which the nodes begin by themselves.
   const isAddressed = parts.node.topology.ghosts.length === 0;
   const settled = isSettled(findings) && isAddressed && !parts.hasOpenRecords;

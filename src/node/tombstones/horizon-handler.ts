@@ -28,6 +28,7 @@ import { FAMILY_HORIZON } from '../../wire/messages.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
+import { timestampNow } from '../shared/context.ts';
 import { HorizonRound } from './horizon-round.ts';
 
 /** What a comparison of one partition with one peer found. */
@@ -227,7 +228,7 @@ export class HorizonHandler implements FamilyHandler {
 
   /** The greatest time a horizon could rise to now, and the member whose hints keep it lower, if any. */
   #timeReachable(): { readonly time: number; readonly holder: NodeId } {
-    let time = this.#context.wall() - this.#context.limits.horizonMarginMs;
+    let time = timestampNow(this.#context) - this.#context.limits.horizonMarginMs;
     let holder: NodeId = '';
     for (const { id: member } of this.#context.topology.members) {
       const flushedUpTo = this.#neighbours.hintsClosedUpToOf(member);
@@ -335,7 +336,7 @@ export class HorizonHandler implements FamilyHandler {
 
   #raiseHorizon(partition: number, time: number): void {
     // Not durable yet when it counts: should it be forgotten, it is learned again like any peer's.
-    this.#context.replica.raiseHorizon(partition, time, { stored: () => {} }, this.#context.wall());
+    this.#context.replica.raiseHorizon(partition, time, { stored: () => {} }, timestampNow(this.#context));
   }
 
   message(link: Link, type: number, id: number, reader: ByteReader): void {
@@ -390,7 +391,7 @@ export class HorizonHandler implements FamilyHandler {
     if (!isReplica || topology.isMoving(partition)) return 2;
     if (!this.#neighbours.isWhole(partition)) return 1;
     if (this.#isOpenBehind(partition, time)) return 4;
-    return time > this.#context.wall() - limits.horizonMarginMs / 2 ? 0 : undefined;
+    return time > timestampNow(this.#context) - limits.horizonMarginMs / 2 ? 0 : undefined;
   }
 
   /** Whether a row from before `time` is in a redo record, and perhaps among nobody's rows yet. */

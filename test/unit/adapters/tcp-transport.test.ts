@@ -47,7 +47,7 @@ const closed = (transport: TcpTransport): Promise<void> =>
   new Promise((resolve) => transport.close(() => resolve()));
 
 /** What a node of an older version says to one of version 5; these words are how it is known. */
-const wordsOfOlder = 'wrong protocol version: "b" speaks 6, "a" speaks 5; run the same release on both';
+const wordsOfOlder = 'wrong protocol version: "b" speaks 7, "a" speaks 5; run the same release on both';
 
 /** A port that was free a moment ago. */
 async function freePort(): Promise<number> {
@@ -306,7 +306,7 @@ describe('TcpTransport', () => {
     await until(() => b.handler.count('down a') === 1, 'b hears that a is gone');
     const later = await endpoint('a', { members });
     await until(() => later.handler.count('up b') === 1 && b.handler.count('up a') === 2, 'up again');
-    assert.deepEqual([later.handler.versions, b.handler.versions], [[6], [5, 6]]);
+    assert.deepEqual([later.handler.versions, b.handler.versions], [[7], [5, 7]]);
   });
 
   it('refuses a stranger with the members it knows, and tells the same once', async () => {

@@ -7,6 +7,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { ByteReader, ByteWriter, bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
+import { TimestampOffset } from '../../../src/causality/timestamp-offset.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
 import type { Link } from '../../../src/node/peers/links.ts';
 import type { NodeContext } from '../../../src/node/shared/context.ts';
@@ -67,6 +68,7 @@ class Leader {
       links: { isLive: () => true, writerTo: () => new ByteWriter(64), writer: () => new ByteWriter(64) },
       now: () => 1000,
       wall: () => wall,
+      identity: { offset: new TimestampOffset() },
     } as unknown as NodeContext;
     this.handler = new HorizonHandler(context, {
       compare: (partition, peer, done) => {

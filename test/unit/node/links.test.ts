@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { ByteReader, ByteWriter } from '../../../src/base/bytes.ts';
+import { TimestampOffset } from '../../../src/causality/timestamp-offset.ts';
 import { GossipList } from '../../../src/membership/gossip-list.ts';
 import type { Member } from '../../../src/node/api/options.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
@@ -51,6 +52,7 @@ class Surroundings {
       random: { u32: () => 0 },
       limits: NODE_LIMITS_DEFAULT,
       log: LOG_SILENT,
+      offset: new TimestampOffset(),
       now: this.now,
     };
     this.links = new Links(options, events, () => {});

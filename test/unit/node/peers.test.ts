@@ -194,7 +194,10 @@ describe('liveness', () => {
     const cluster = new PumpedCluster({ policy: 'PC/EC' });
     cluster.advance(50);
     const seat = cluster.seat('n1');
-    seat.clock.monotonicMs += 5000;
+    for (const { clock } of cluster.seats.values()) {
+      clock.monotonicMs += 5000;
+      clock.wallMs += 5000;
+    }
     seat.node.tick();
     assert.deepEqual(seat.resets, []);
     assert.ok(seat.node.members().every((member) => member.live));

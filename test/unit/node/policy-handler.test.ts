@@ -62,6 +62,8 @@ describe('a change of policy', () => {
     cluster.pump();
     assert.deepEqual(ahead.change, { acknowledged: ['n1'], missed: ['n2', 'n3'] });
     clock.wallMs -= 3_600_000;
+    // Beside a member of protocol 6 the timestamp offset is not raised.
+    cluster.versions.set('n2', 6);
     cluster.healAll();
     cluster.advance(6000, 100);
     const later = ask(cluster, 'n1', 'a', strict);

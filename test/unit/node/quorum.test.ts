@@ -416,7 +416,9 @@ describe('clocks', () => {
   test('a row stamped too far ahead is refused with an alarm and wins nothing', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     cluster.mustWrite('n2', 'plum', 'today');
+    // Its monotonic clock too: n1 cannot tell that its wall clock was stepped.
     cluster.seat('n1').clock.wallMs += 10_000;
+    cluster.seat('n1').clock.monotonicMs += 10_000;
     const write = cluster.write('n1', 'plum', 'tomorrow');
     cluster.pump();
     assert.equal(write.error?.outcome, 'unknown', 'n1 itself holds it');

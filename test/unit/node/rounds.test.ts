@@ -65,11 +65,14 @@ describe('a row from the future', () => {
     const cluster = new PumpedCluster({ policy: strict, updates: UPDATES });
     const key = cluster.keyOf('n3');
     for (const { clock } of cluster.seats.values()) clock.wallMs += 3_600_000;
+    cluster.advance(1000, 100);
     cluster.mustWrite('n1', key, '5');
     for (const { clock } of cluster.seats.values()) clock.wallMs -= 3_600_000;
     // A new disk: its hybrid clock knows nothing of the hour.
     cluster.kill('n3');
     cluster.seat('n3').storage.entries.clear();
+    // Beside a member of protocol 6 the timestamp offset is not raised.
+    cluster.versions.set('n3', 6);
     cluster.restart('n3');
     cluster.advance(3000, 100);
     for (const policy of [strict, lasting]) {
@@ -97,8 +100,11 @@ describe('siblings from the future', () => {
     cluster.isolate('n3');
     cluster.advance(6000, 100);
     for (const id of ['n1', 'n2']) cluster.seat(id).clock.wallMs += 3_600_000;
+    cluster.advance(1000, 100);
     cluster.mustWrite('n1', key, 'milk');
     for (const id of ['n1', 'n2']) cluster.seat(id).clock.wallMs -= 3_600_000;
+    // Beside a member of protocol 6 the timestamp offset is not raised.
+    cluster.versions.set('n3', 6);
     cluster.healAll();
     cluster.advance(3000, 100);
     const write = cluster.write('n3', key, 'bread', { policy: plain });

@@ -168,10 +168,10 @@ describe('horizons', () => {
     const storage = new ManualStorage(true);
     const replica = replicaOn(storage);
     const expiring = row(50, KIND_STRING, 70);
-    assert.equal(rowDeathTime(expiring), 70);
+    assert.equal(rowDeathTime(expiring, 0), 70);
     const tombstone = tombstoneOf(key, expiring);
     assert.equal(rowTime(tombstone), 50);
-    assert.equal(rowDeathTime(tombstone), 70);
+    assert.equal(rowDeathTime(tombstone, 0), 70);
     assert.equal(isExpired(expiring, 71), true);
     replica.raiseHorizon(partition, 60, ignored);
     assert.equal(replica.isGone(key, expiring), false);
@@ -179,8 +179,8 @@ describe('horizons', () => {
     replica.raiseHorizon(partition, 70, ignored);
     assert.equal(replica.isGone(key, expiring), true);
     assert.equal(replica.isGone(key, tombstone), true);
-    assert.equal(rowDeathTime(row(50, KIND_STRING, 20)), 50, 'nothing dies before it is written');
-    assert.equal(rowDeathTime(row(50)), Number.POSITIVE_INFINITY);
+    assert.equal(rowDeathTime(row(50, KIND_STRING, 20), 0), 50, 'nothing dies before it is written');
+    assert.equal(rowDeathTime(row(50), 0), Number.POSITIVE_INFINITY);
   });
 
   test('rows are dropped only as they were seen', () => {

@@ -1,0 +1,76 @@
+/**
+ * Recovery from a wall clock that was set back: raises the timestamp offset, and adopts the offsets of peers.
+ *
+ * A node whose clock is behind a timestamp that it has already used cannot write: a new timestamp would either lose against older
+ * writes or be refused by its peers as too far ahead. If that lasts and its peers do not contradict its clock, the node raises the
+ * offset of the whole cluster to close the gap (`docs/design/clocks.md`).
+ */
+
+import type { ByteReader } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import { TIMESTAMP_OFFSET, TIMESTAMP_OFFSET_PROTOCOL } from '../../wire/clock-messages.ts';
+import { FAMILY_CLOCKS } from '../../wire/messages.ts';
+import type { FamilyHandler } from '../peers/handler.ts';
+import type { Link } from '../peers/links.ts';
+import { clockSetBackMs, type NodeContext, timestampNow } from '../shared/context.ts';
+
+/** The offset is raised after this time, milliseconds: a small step passes by itself, and a node that just started measures its peers' clocks. */
+const patienceMs = 3000;
+
+export class ClockRecovery implements FamilyHandler {
+  readonly family: number = FAMILY_CLOCKS;
+  readonly #context: NodeContext;
+  readonly #timestampUsed: () => number;
+  /** Monotonic time since which the clock is behind and not contradicted by peers. */
+  #behindSince: number | undefined = undefined;
+
+  /** @param timestampUsed the greatest timestamp in use outside rows: in fences, closed hints and policies */
+  constructor(context: NodeContext, timestampUsed: () => number) {
+    this.#context = context;
+    this.#timestampUsed = timestampUsed;
+  }
+
+  /** A member whose release knows no offset, and would refuse all rows once it is raised. A member that was never reached counts as upgraded. */
+  get olderMember(): NodeId | undefined {
+    for (const { version, member } of this.#context.links.all())
+      if (version > 0 && version < TIMESTAMP_OFFSET_PROTOCOL) return member.id;
+    return undefined;
+  }
+
+  tick(now: number): void {
+    const context = this.#context;
+    const { identity, links, limits } = context;
+    identity.timestampUsed = this.#timestampUsed();
+    const behindMs = clockSetBackMs(context);
+    if (behindMs === 0 || links.clockDoubted) {
+      this.#behindSince = undefined;
+      return;
+    }
+    this.#behindSince ??= now;
+    if (now - this.#behindSince < patienceMs || this.olderMember !== undefined) return;
+    // The margin puts the peers' timestamps above the gap too, whose clocks may be that much behind ours.
+    const stepMs = Math.ceil(behindMs) + limits.clockOffsetMaxMs;
+    const since = Math.floor(timestampNow(context) + behindMs);
+    this.#raise(identity.offset.ms + stepMs, since, context.self);
+  }
+
+  message(link: Link, type: number, _id: number, reader: ByteReader): void {
+    if (type !== TIMESTAMP_OFFSET)
+      throw new CodedError('protocol', 'none', `message of unknown type ${type}`);
+    this.#raise(reader.u48(), reader.u48(), link.member.id);
+  }
+
+  #raise(offsetMs: number, since: number, by: NodeId): void {
+    const { identity, links, log, now } = this.#context;
+    if (!identity.offset.raise(offsetMs, since)) return;
+    identity.offsetRaisedAt = now();
+    links.announceOffset();
+    log.write('warn', 'timestamp-offset-raised', {
+      by,
+      offsetMs,
+      meaning:
+        'a clock was set back; timestamps now run ahead of the wall clock by this offset, so that new writes win over older ones',
+    });
+  }
+}

@@ -1,0 +1,263 @@
+/** Wall clocks that were ahead and are corrected: writes resume, later writes win, and expiry follows the wall clock. */
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { policyFor } from '../../../src/coordinator/policy.ts';
+import { readinessOf } from '../../../src/http/health.ts';
+import type { Program } from '../../../src/node/api/api.ts';
+import { rowKeyOf } from '../../../src/rows/key.ts';
+import { updatesWithEdit } from '../../support/edit-hash.ts';
+import { PumpedCluster, type PumpedOptions, textBody } from '../../support/pumped-cluster.ts';
+
+const dayMs = 86_400_000;
+/** Horizons rise within seconds. */
+const limits = { horizonMarginMs: 2000, horizonIntervalMs: 1000 };
+
+function clusterOf(options: PumpedOptions = {}) {
+  const cluster = new PumpedCluster({ partitionCount: 16, limits, updates: updatesWithEdit, ...options });
+  cluster.advance(1000, 50);
+  return cluster;
+}
+
+function shift(cluster: PumpedCluster, ms: number, ids = cluster.ids) {
+  for (const id of ids) cluster.seat(id).clock.wallMs += ms;
+}
+
+/** All clocks are a day ahead for long enough to raise horizons. */
+function wrongDay(cluster: PumpedCluster, meanwhile = () => {}) {
+  shift(cluster, dayMs);
+  cluster.advance(1000, 50);
+  meanwhile();
+  cluster.advance(3000, 50);
+  shift(cluster, -dayMs);
+}
+
+function answered<T extends { isDone: boolean }>(cluster: PumpedCluster, call: T): T {
+  cluster.pump();
+  for (let i = 0; i < 100 && !call.isDone; i++) cluster.advance(50, 50);
+  assert.ok(call.isDone);
+  return call;
+}
+
+function edit(cluster: PumpedCluster, key: string, ...steps: string[]) {
+  const call = answered(cluster, cluster.update('n1', key, 'edit', [key, ...steps]));
+  assert.equal(call.error, undefined, call.error?.message);
+  return call.reply;
+}
+
+const codesOf = (cluster: PumpedCluster, id: string) =>
+  cluster
+    .node(id)
+    .status()
+    .reasons.map(({ code }) => code);
+
+function isReady(cluster: PumpedCluster, id: string) {
+  return readinessOf(cluster.node(id), undefined, cluster.node(id).status()).ready;
+}
+
+for (const [nodes, policy] of [
+  [1, 'PA/EC'],
+  [3, 'PA/EC'],
+  [3, 'PC/EC'],
+  [5, 'PA/EC'],
+] as const) {
+  test(`${nodes} node(s), ${policy}: writes resume after all clocks were a day ahead, and win`, () => {
+    const cluster = clusterOf({ nodes, policy, replicas: Math.min(3, nodes) });
+    wrongDay(cluster, () => {
+      cluster.mustWrite('n1', 'k', 'ahead');
+      cluster.mustWrite('n1', 'gone', 'ahead');
+    });
+    cluster.advance(1000, 50);
+    assert.equal(answered(cluster, cluster.write('n1', 'k', 'refused')).error?.code, 'clock-offset');
+    assert.deepEqual(codesOf(cluster, 'n1'), ['clock-set-back']);
+    assert.equal(isReady(cluster, 'n1'), false);
+
+    cluster.advance(4000, 50);
+    for (const id of cluster.ids) {
+      assert.deepEqual(codesOf(cluster, id), []);
+      assert.equal(isReady(cluster, id), true);
+      cluster.mustWrite(id, 'k', id);
+      assert.equal(cluster.mustRead('n1', 'k'), id);
+    }
+    cluster.mustWrite('n1', 'gone', undefined);
+    assert.equal(cluster.mustRead('n1', 'gone'), undefined);
+    const isKept = () => cluster.ids.some((id) => cluster.stored(id, 'gone') !== undefined);
+    for (let i = 0; i < 60 && isKept(); i++) cluster.advance(1000, 100);
+    assert.ok(!isKept(), 'tombstones are still collected');
+    cluster.finish();
+  });
+}
+
+test('writes resume when only horizons rose while the clocks were ahead, and with one node down', () => {
+  const cluster = clusterOf();
+  wrongDay(cluster);
+  cluster.kill('n3');
+  cluster.advance(5000, 50);
+  cluster.mustWrite('n1', 'k', 'first');
+  cluster.restart('n3');
+  cluster.advance(500, 50);
+  cluster.mustWrite('n3', 'k', 'second');
+  assert.equal(cluster.mustRead('n2', 'k'), 'second');
+  cluster.finish();
+});
+
+test('the offset survives a restart of all nodes', () => {
+  const cluster = clusterOf();
+  wrongDay(cluster, () => cluster.mustWrite('n1', 'k', 'ahead'));
+  cluster.advance(5000, 50);
+  cluster.mustWrite('n1', 'k', 'corrected');
+  for (const id of cluster.ids) cluster.kill(id);
+  for (const id of cluster.ids) cluster.restart(id);
+  cluster.advance(500, 50);
+  cluster.mustWrite('n2', 'k', 'restarted');
+  assert.equal(cluster.mustRead('n3', 'k'), 'restarted');
+  cluster.finish();
+});
+
+test('one node that wrote alone with a wrong clock recovers, and no key with a time to live is lost', () => {
+  const cluster = clusterOf({ policy: 'PA/EL' });
+  const expireAt = cluster.node('n2').wall() + 600_000;
+  cluster.node('n2').write('session', { ...textBody('x'), expireAt }, {}, () => {});
+  cluster.advance(100, 50);
+  cluster.isolate('n1');
+  cluster.advance(3000, 50);
+  shift(cluster, dayMs, ['n1']);
+  cluster.mustWrite('n1', 'k', 'ahead');
+  shift(cluster, -dayMs, ['n1']);
+  cluster.healAll();
+  cluster.advance(15_000, 50);
+  for (const id of cluster.ids) {
+    cluster.mustWrite(id, 'k', id);
+    assert.equal(cluster.mustRead('n1', 'k'), id);
+    assert.equal(cluster.mustRead(id, 'session'), 'x');
+  }
+  cluster.finish();
+});
+
+test('a node whose clock jumps takes no timestamp from it, and needs no offset afterwards', () => {
+  const cluster = clusterOf();
+  const key = cluster.keyOf('n1');
+  shift(cluster, dayMs, ['n1']);
+  assert.equal(answered(cluster, cluster.update('n1', key, 'edit', [key, '+a'])).error?.code, 'clock-offset');
+  assert.deepEqual(codesOf(cluster, 'n1'), ['clock-doubted']);
+  assert.equal(isReady(cluster, 'n1'), false);
+  shift(cluster, -dayMs, ['n1']);
+  cluster.advance(50, 50);
+  cluster.mustWrite('n1', key, 'v');
+  shift(cluster, -dayMs, ['n1']);
+  cluster.advance(6000, 50);
+  for (const id of cluster.ids) assert.ok(!cluster.seat(id).events.includes('timestamp-offset-raised'));
+  cluster.finish();
+});
+
+test('a write that would lose against one of the wrong day is not acknowledged', () => {
+  const cluster = clusterOf();
+  shift(cluster, dayMs, ['n1', 'n2']);
+  cluster.isolate('n3');
+  cluster.advance(3000, 50);
+  cluster.mustWrite('n1', 'k', 'ahead');
+  shift(cluster, -dayMs, ['n1', 'n2']);
+  cluster.healAll();
+  cluster.advance(1000, 50);
+  assert.notEqual(answered(cluster, cluster.write('n3', 'k', 'early')).error, undefined);
+  cluster.advance(4000, 50);
+  cluster.mustWrite('n3', 'k', 'later');
+  assert.equal(cluster.mustRead('n1', 'k'), 'later');
+  cluster.finish();
+});
+
+test('with an offset, strings and collections expire by the wall clock', () => {
+  const cluster = clusterOf();
+  wrongDay(cluster);
+  cluster.advance(5000, 50);
+  const node = cluster.node('n1');
+  const writtenAt = node.wall();
+  node.write('s', { ...textBody('x'), expireAt: writtenAt + 10_000 }, {}, () => {});
+  cluster.advance(9000, 50);
+  assert.equal(
+    cluster.mustRead('n2', 's'),
+    'x',
+    'not taken for collected, although the horizon is past its expiry time',
+  );
+  let shownAt: number | undefined;
+  node.readVersions('s', {}, (_, read) => {
+    shownAt = read?.versions[0]?.time;
+  });
+  cluster.advance(1500, 50);
+  assert.equal(shownAt, writtenAt);
+  assert.equal(cluster.mustRead('n2', 's'), undefined);
+
+  for (const field of ['a', 'b']) {
+    assert.equal(edit(cluster, 'h', `+${field}`, '!'), `1 ${field}`);
+    cluster.advance(50, 50);
+    assert.equal(edit(cluster, 'h', '+late'), `2 ${field} late`);
+    assert.deepEqual(cluster.mustScan('n1', 100), ['h']);
+    cluster.advance(100, 50);
+    assert.equal(edit(cluster, 'h'), '0');
+    assert.deepEqual(cluster.mustScan('n1', 100), []);
+  }
+  cluster.finish();
+});
+
+test('with an offset, the parts of a large collection stay until it expires by the wall clock', () => {
+  const expiring: Program = {
+    keysOf: () => ['big'],
+    run(view) {
+      view.collection('big').expireAt = view.wall + 3_600_000;
+      return 1;
+    },
+  };
+  const cluster = clusterOf({ updates: new Map([...updatesWithEdit, ['expire', expiring]]) });
+  wrongDay(cluster);
+  cluster.advance(5000, 50);
+  for (let i = 0; i < 10; i++)
+    edit(cluster, 'big', ...Array.from({ length: 20 }, (_, j) => `+${i}-${j}-${'x'.repeat(1000)}`));
+  assert.equal(answered(cluster, cluster.update('n1', 'big', 'expire')).error, undefined);
+  assert.ok(
+    [...cluster.seat('n1').storage.entries.keys()].filter((key) => key.startsWith(rowKeyOf('big'))).length >
+      1,
+  );
+  cluster.advance(45_000, 100);
+  assert.match(String(edit(cluster, 'big')), /^200 /);
+  cluster.finish();
+});
+
+test('policies can be changed again, and a flush of the wrong day does not take later writes', () => {
+  const cluster = clusterOf();
+  const change = (preset: 'PA/EL' | 'PC/EC') => {
+    let outcome = 'unanswered';
+    cluster.node('n2').setPolicy('p:', policyFor(preset, 3), (error) => {
+      outcome = error?.code ?? 'ok';
+    });
+    cluster.advance(100, 50);
+    return outcome;
+  };
+  wrongDay(cluster, () => {
+    assert.equal(change('PA/EL'), 'ok');
+    assert.equal(answered(cluster, cluster.flush('n1')).error, undefined);
+  });
+  cluster.advance(5000, 50);
+  assert.equal(change('PC/EC'), 'ok');
+  assert.equal(cluster.node('n3').policyOf('p:').strict, true);
+  cluster.mustWrite('n3', 'k', 'v');
+  assert.equal(cluster.mustRead('n1', 'k'), 'v');
+  cluster.finish();
+});
+
+test('the offset waits for a member of protocol 6, and status names it', () => {
+  const cluster = clusterOf();
+  const restartAs = (version: number) => {
+    cluster.kill('n3');
+    cluster.versions.set('n3', version);
+    cluster.restart('n3');
+  };
+  restartAs(6);
+  wrongDay(cluster, () => cluster.mustWrite('n1', 'k', 'ahead'));
+  cluster.advance(6000, 50);
+  assert.match(cluster.node('n1').status().reasons[0]!.action, /^upgrade n3/);
+  restartAs(7);
+  cluster.advance(1000, 50);
+  cluster.mustWrite('n1', 'k', 'later');
+  assert.equal(cluster.mustRead('n3', 'k'), 'later');
+  cluster.finish();
+});
