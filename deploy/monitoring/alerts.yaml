@@ -21,6 +21,13 @@ groups:
         labels: { severity: page }
         annotations:
           summary: Requests on some keys fail, since too few of their nodes are reached
+      # Quorum and storage have alerts of their own; the siblings and hints limits too.
+      - alert: DureRefusingRequests
+        expr: dure_refusing{reason!~"quorum-lost|storage-.*|siblings-full|hints-full"} == 1
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} refuses requests ({{ $labels.reason }}): dure status says what to do"
       - alert: DureStorage
         expr: dure_storage_failed == 1 or dure_storage_full == 1
         for: 1m
@@ -66,6 +73,12 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} live nodes of {{ $labels.job }} are not scrape targets, so their alerts cannot fire: add them to Prometheus"
+      - alert: DureNotReady
+        expr: dure_ready == 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} runs but takes no requests: GET /health/ready says why"
       - alert: DureNodeDown
         expr: max by (cluster, namespace, job, peer) (dure_peer_status{status="down"}) == 1
         for: 15m

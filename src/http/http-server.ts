@@ -40,6 +40,7 @@ import { TIMEOUT_MS_MAX } from './api/schemas.ts';
 import type { Commands } from './api/user-node.ts';
 import { BrokenInput } from './broken-input.ts';
 import { withCertificates } from './certificate.ts';
+import { withClientLimits } from './client-limits.ts';
 import { readinessOf } from './health.ts';
 import { KEEP_ALIVE_MS_DEFAULT } from './limits.ts';
 import { Metrics, type MetricsSources } from './metrics.ts';
@@ -293,7 +294,8 @@ export class HttpServer {
       '/health/ready',
       { schema: { response: { 200: readinessSchema, 503: readinessSchema } } },
       (_request, reply) => {
-        const readiness = readinessOf(node, this.#sources.fault());
+        const status = withClientLimits(node.status(), this.#sources.door.statistics);
+        const readiness = readinessOf(node, this.#sources.fault(), status);
         reply.code(readiness.ready ? 200 : 503).send(readiness);
       },
     );
@@ -314,7 +316,7 @@ export class HttpServer {
       })),
     }));
     app.get('/status', { schema: { response: { 200: STATUS_SCHEMA } } }, () => ({
-      ...withCertificates(node.status(), this.#sources),
+      ...withCertificates(withClientLimits(node.status(), this.#sources.door.statistics), this.#sources),
       version,
       fault: this.#sources.fault() ?? '',
     }));

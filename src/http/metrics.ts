@@ -19,6 +19,7 @@ import type { MoveFigures } from '../node/api/move-figures.ts';
 import type { NodeStatus } from '../node/api/status.ts';
 import { SIBLING_BOUNDS } from '../node/shared/sibling-watch.ts';
 import { type CertificateView, type PeerCertificateView, warningTimeOf } from './certificate.ts';
+import { type RefusalTimes, withClientLimits } from './client-limits.ts';
 import {
   PUBSUB_COUNTERS,
   PUBSUB_GAUGES,
@@ -42,7 +43,7 @@ export interface LatencyView {
 export interface RespServerView {
   readonly connectionCount: number;
   readonly bufferedBytes: number;
-  readonly statistics: {
+  readonly statistics: RefusalTimes & {
     readonly connectionsReceived: number;
     readonly connectionsRejected: number;
     readonly connectionsCut: number;
@@ -238,8 +239,8 @@ export class Metrics {
     this.#sources = sources;
     const { node, door } = sources;
     this.#figures = node.figures();
-    this.#readiness = readinessOf(node, undefined);
     this.#status = node.status();
+    this.#readiness = readinessOf(node, undefined, this.#status);
     for (const [name, help, read] of nodeCounters) this.#counter(name, help, () => read(this.#figures));
     for (const [name, help, read] of nodeGauges) this.#gauge(name, help, () => read(this.#figures));
     for (const [name, help, read] of moveCounters) this.#counter(name, help, () => read(node.moves()));
@@ -288,8 +289,8 @@ export class Metrics {
   async page(): Promise<string> {
     const { node } = this.#sources;
     this.#figures = node.figures();
-    this.#readiness = readinessOf(node, this.#sources.fault());
-    this.#status = node.status();
+    this.#status = withClientLimits(node.status(), this.#sources.door.statistics);
+    this.#readiness = readinessOf(node, this.#sources.fault(), this.#status);
     return await this.registry.metrics();
   }
 

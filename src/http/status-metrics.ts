@@ -3,7 +3,7 @@
  * `metrics.ts` registers them. A part that the node does not have gives no samples, rather than zeros.
  */
 
-import type { MemberStatus, NodeStatus, UpdateFamily } from '../node/api/status.ts';
+import { type MemberStatus, type NodeStatus, REFUSAL_CODES, type UpdateFamily } from '../node/api/status.ts';
 
 type Labels = Readonly<Record<string, string>>;
 type Sample = readonly [labels: Labels, value: number];
@@ -90,6 +90,15 @@ const peerStatus: StatusMetric = {
     ),
 };
 
+const refusing: StatusMetric = {
+  name: 'dure_refusing',
+  help: 'Whether the node refuses requests for the reason; GET /status says what to do',
+  kind: 'gauge',
+  labels: ['reason'],
+  samples: ({ reasons }) =>
+    REFUSAL_CODES.map((reason): Sample => [{ reason }, reasons.some(({ code }) => code === reason) ? 1 : 0]),
+};
+
 const repairReplicas: StatusMetric = {
   name: 'dure_repair_replicas',
   help: 'Replicas of partitions, as they were when last compared',
@@ -105,6 +114,7 @@ export const STATUS_METRICS: readonly StatusMetric[] = [
   gauge('dure_verdict', 'How the node judges the state of things: 0 well, 1 degraded, 2 critical', (s) =>
     verdicts.indexOf(s.verdict),
   ),
+  refusing,
   gauge(
     'dure_partitions_on_stand_ins',
     'Partitions served only because other nodes stand in for their replicas',

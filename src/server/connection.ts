@@ -160,6 +160,7 @@ export class Connection implements SessionLink, ReplySink {
 
   noteRefused(): void {
     this.#host.statistics.commandsRefused++;
+    this.#host.statistics.commandRefusedAt = performance.now();
   }
 
   /** Whether it takes no more commands. */

@@ -175,6 +175,7 @@ export class RespServer implements ConnectionHost {
     statistics.connectionsReceived++;
     if (this.#connections.size >= this.limits.clientsMax) {
       statistics.connectionsRejected++;
+      statistics.connectionRejectedAt = performance.now();
       socket.on('error', () => {});
       socket.write('-ERR max number of clients reached\r\n');
       socket.destroySoon();

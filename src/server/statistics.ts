@@ -22,6 +22,9 @@ export class ServerStatistics {
   commands = 0;
   /** Commands refused because buffers of all clients together were too large. */
   commandsRefused = 0;
+  /** When a connection, and a command, was last refused: monotonic milliseconds. */
+  connectionRejectedAt: number = Number.NEGATIVE_INFINITY;
+  commandRefusedAt: number = Number.NEGATIVE_INFINITY;
   inputBytes = 0;
   outputBytes = 0;
   /** Microseconds. */

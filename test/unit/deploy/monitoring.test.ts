@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { parse, stringify } from 'yaml';
+import { REFUSAL_CODES } from '../../../src/node/api/status.ts';
 import { withHttpApi } from '../../support/http-api.ts';
 import { reference, skipWithout } from '../../support/tools.ts';
 
@@ -226,6 +227,34 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
       { alertname: 'DureTwoNodesDown', ...shop },
       ...['n2', 'n3'].map((peer) => ({ alertname: 'DureNodeDown', ...shop, peer })),
     ]);
+  });
+
+  test('every reason for which a node refuses requests raises exactly one alert', () => {
+    const target = { ...shop, instance: 'n1' };
+    const withOwnAlert = /^(?:quorum-lost|storage-.*|siblings-full|hints-full)$/;
+    const refusing = REFUSAL_CODES.map((reason) => series('dure_refusing', { ...target, reason }, '1x30'));
+    assertFiring(
+      [
+        ...cluster(shop, healthy),
+        ...refusing,
+        series('dure_ready', target, '0x30'),
+        series('dure_partitions_without_quorum', target, '1x30'),
+        series('dure_storage_full', target, '1x30'),
+        series('dure_siblings_refused_total', target, '0+1x30'),
+      ],
+      [
+        { alertname: 'DureNoQuorum', ...shop },
+        ...['DureNotReady', 'DureStorage', 'DureSiblingsRefused'].map((alertname) => ({
+          alertname,
+          ...target,
+        })),
+        ...REFUSAL_CODES.filter((reason) => !withOwnAlert.test(reason)).map((reason) => ({
+          alertname: 'DureRefusingRequests',
+          ...target,
+          reason,
+        })),
+      ],
+    );
   });
 
   test('hints are compared with the limit of their own node', () => {

@@ -99,6 +99,7 @@ class NodeStub extends FakeNode {
 interface Setup {
   readonly node: NodeStub;
   readonly latency: Histogram;
+  readonly statistics: RespServerView['statistics'];
   readonly port: number;
   fault: string | undefined;
   get(path: string): Promise<Response>;
@@ -129,6 +130,7 @@ async function withServer(run: (setup: Setup) => Promise<void>): Promise<void> {
   const setup: Setup = {
     node,
     latency,
+    statistics: door.statistics,
     port,
     fault: undefined,
     get: (path) => fetch(`http://127.0.0.1:${port}${path}`),
@@ -177,6 +179,36 @@ test('not ready: without a quorum, or with a fault; the answer says why', () =>
     const starting = await setup.get('/health/ready');
     assert.equal(starting.status, 503);
     assert.deepEqual(((await starting.json()) as { problems: string[] }).problems, ['starting']);
+  }));
+
+test('a listener that refuses clients shows in status, health and metrics, and the node stays ready', () =>
+  withServer(async (setup) => {
+    const look = async () => {
+      const health = await setup.get('/health/ready');
+      const { problems } = (await health.json()) as { problems: string[] };
+      const { reasons } = (await (await setup.get('/status')).json()) as { reasons: { code: string }[] };
+      const samples = samplesOf(await (await setup.get('/metrics')).text());
+      const refusing = [...samples].filter(
+        ([name, value]) => name.startsWith('dure_refusing') && value === 1,
+      );
+      return [
+        health.status,
+        problems.length,
+        reasons.map(({ code }) => code),
+        refusing.map(([name]) => name),
+      ];
+    };
+    assert.deepEqual(await look(), [200, 0, [], []]);
+    Object.assign(setup.statistics, {
+      connectionRejectedAt: performance.now() + 60_000,
+      commandRefusedAt: performance.now() - 60_000,
+    });
+    assert.deepEqual(await look(), [
+      200,
+      1,
+      ['connections-full'],
+      ['dure_refusing{reason="connections-full"}'],
+    ]);
   }));
 
 test('members: as the node sees them, without the fractions of a clock', () =>

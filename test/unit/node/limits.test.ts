@@ -24,6 +24,15 @@ describe('limits', () => {
     assert.equal(cluster.node('n1').figures().failuresOverload, 5);
     cluster.releaseAll();
     cluster.pump();
+    const reasons = () =>
+      cluster
+        .node('n1')
+        .status()
+        .reasons.map(({ code }) => code);
+    cluster.advance(1000, 100);
+    assert.deepEqual(reasons(), ['overloaded']);
+    cluster.advance(15_000, 100);
+    assert.deepEqual(reasons(), []);
     assert.ok(taken.every((call) => call.error === undefined));
     cluster.finish();
   });

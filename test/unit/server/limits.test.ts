@@ -367,6 +367,7 @@ test('one client too many is told so and closed; when one leaves, the next may c
     await third.expect('-ERR max number of clients reached\r\n');
     await third.expectClosed();
     assert.equal(fixture.server.statistics.connectionsRejected, 1);
+    assert.ok(fixture.server.statistics.connectionRejectedAt > 0);
     first!.socket.destroy();
     await until(() => fixture.server.connectionCount === 1, 'one has left');
     await checkAlive(fixture);

@@ -84,6 +84,7 @@ test('over the ceiling of buffered bytes commands on data are refused, with a re
       await client.until(() => client.received.endsWith('+PONG\r\n'), 'the answers');
       assert.match(client.received, /^-TRYAGAIN [^\r]*try again later\r\n\+PONG\r\n$/);
       assert.equal(server.statistics.commandsRefused, 2);
+      assert.ok(server.statistics.commandRefusedAt > 0);
       client.received = '';
       hog.send('x'.repeat(MiB));
       await hog.expectClosed();

@@ -1,0 +1,41 @@
+/** Adds to the status of a node the limits at which its Redis listener refuses clients. */
+
+import type { NodeStatus, StatusReason } from '../node/api/status.ts';
+import { REFUSED_RECENTLY_MS, verdictOf } from '../node/api/verdict.ts';
+
+/** When the listener last refused something, by `performance.now()`. `ServerStatistics` has it. */
+export interface RefusalTimes {
+  readonly connectionRejectedAt?: number;
+  readonly commandRefusedAt?: number;
+}
+
+export function withClientLimits(status: NodeStatus, times: RefusalTimes): NodeStatus {
+  const { node: subject } = status;
+  const isRecent = (at: number | undefined): boolean =>
+    at !== undefined && performance.now() - at < REFUSED_RECENTLY_MS;
+  const found: StatusReason[] = [];
+  if (isRecent(times.connectionRejectedAt)) {
+    found.push({
+      code: 'connections-full',
+      severity: 'critical',
+      subject,
+      what: `${subject} refuses connections: it has as many clients as limits.clientsMax allows`,
+      meaning: 'connected clients are served; new ones get "max number of clients reached"',
+      action: 'look for a client that leaks connections (CLIENT LIST), or raise limits.clientsMax',
+    });
+  }
+  if (isRecent(times.commandRefusedAt)) {
+    found.push({
+      code: 'client-buffers-full',
+      severity: 'critical',
+      subject,
+      what: `${subject} refuses commands: the buffers of its clients are full`,
+      meaning: 'refused commands get TRYAGAIN and change nothing',
+      action:
+        'look for clients that do not read their replies (CLIENT LIST), or raise limits.bufferedBytesMax',
+    });
+  }
+  if (found.length === 0) return status;
+  const reasons = [...found, ...status.reasons];
+  return { ...status, reasons, verdict: verdictOf(reasons) };
+}
