@@ -21,7 +21,7 @@ import {
   type StampParts,
 } from '../../rows/row.ts';
 import { isSiblingsRow } from '../../rows/siblings.ts';
-import type { NodeContext } from '../shared/context.ts';
+import { type NodeContext, timestampNow } from '../shared/context.ts';
 import { WriteFlight } from './write-flight.ts';
 import { nextStamp } from './write-parts.ts';
 
@@ -93,7 +93,7 @@ export class DeferredDeletes {
     // is recent by both clocks, and arrives at once.
     const { clockOffsetMaxMs, requestTimeoutMs } = context.limits;
     const isRecent = rowTime(held) >= stamp.time - clockOffsetMaxMs;
-    if (isRecent && context.wall() < stamp.time + clockOffsetMaxMs) return;
+    if (isRecent && timestampNow(context) < stamp.time + clockOffsetMaxMs) return;
     const row = encodeRow(rowKey, BODY_TOMBSTONE, stamp);
     const plan = context.plans.of(rowKeySlot(rowKey));
     const deadline = context.now() + requestTimeoutMs;
