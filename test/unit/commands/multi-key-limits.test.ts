@@ -118,8 +118,13 @@ describe('MGET at the coordinator', () => {
 
   it('counts hits and misses, and notifies a caching client of expiry', () => {
     const { cluster, client, other } = scene();
-    other.ask('set a{t} 1 px 50');
-    client.ask('hello 3', 'client tracking on', 'mget a{t} b{t}');
+    client.ask('hello 3', 'client tracking on');
+    // Nodes that have just met invalidate everything.
+    cluster.advance(3000, 50);
+    other.ask('set a{t} 1 px 200');
+    cluster.advance(50);
+    client.client.messages.length = 0;
+    client.ask('mget a{t} b{t}');
     assert.match(client.ask('info stats'), /keyspace_hits:1\|keyspace_misses:1\|/);
     cluster.advance(300);
     assert.deepEqual(client.client.messages, ['>2|$10|invalidate|*1|$4|a{t}|']);
