@@ -157,7 +157,9 @@ function sharedReasons(answers: readonly StatusAnswer[]): readonly SharedReason[
   const shared = new Map<string, StatusReason & { saidBy: string[] }>();
   for (const { node, reasons } of answers) {
     for (const reason of reasons) {
-      const key = `${reason.code} ${reason.subject} ${sayersOwn.has(reason.code) ? node : ''}`;
+      // A node has several certificates, and only it reports on them.
+      const which = reason.code.startsWith('certificate-') ? reason.what : '';
+      const key = `${reason.code} ${reason.subject} ${sayersOwn.has(reason.code) ? node : ''} ${which}`;
       const known = shared.get(key);
       if (known === undefined) shared.set(key, { ...reason, saidBy: [node] });
       else {
