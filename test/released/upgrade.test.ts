@@ -1,31 +1,49 @@
 /**
- * A cluster of the release, upgraded one node at a time to the present code while it is read and written. Releases are
+ * A cluster of each release, upgraded one node at a time to the present code while it is read and written. Releases are
  * mixed for as long as one likes, so at each step the cluster does all that the release could: strict and siblings,
- * policies, FLUSHALL, members that join. A node goes back to the release too, by the steps of `docs/upgrading.md`; without them
- * the release refuses the directory and leaves it as it is.
+ * policies, FLUSHALL, members that join. A node goes back to the release too, by the steps of `docs/upgrading.md`. Nodes of
+ * releases that have TLS between nodes use it.
  *
  * Clients and embedded nodes of the release are used with present nodes, and present clients with nodes of the release.
  */
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { EmbeddedNode } from '../../embed/index.ts';
+import { makeAuthority } from '../../src/adapters/authority.ts';
 import { DURE } from '../support/process.ts';
 import { until } from '../support/wait.ts';
+import { useCollections, useStrings } from './commands.ts';
+import { runClientGuide, runEmbeddingGuide } from './guides.ts';
 import { Load } from './load.ts';
 import { Nodes } from './nodes.ts';
-import { FIRST_RELEASE, installReleased } from './package.ts';
+import { FIRST_RELEASE, installReleased, RELEASES, type Release } from './package.ts';
 import { type Modules, presentModules, releasedModules, useClient, useEmbedded } from './programs.ts';
 
 const founders = ['n1', 'n2', 'n3'];
 
-describe('an upgrade from the release, one node at a time', () => {
+/** Settings for TLS between nodes, by a certificate authority in `directory`. */
+function peerTls(directory: string): object {
+  const { cert, key } = makeAuthority('dure');
+  const peers = {
+    authorityFile: join(directory, 'authority.crt'),
+    authorityKeyFile: join(directory, 'authority.key'),
+  };
+  writeFileSync(peers.authorityFile, cert);
+  writeFileSync(peers.authorityKeyFile, key);
+  return { peers };
+}
+
+function testUpgrade(release: Release): void {
+  const isFirst = release === FIRST_RELEASE;
   const directory = mkdtempSync(join(tmpdir(), 'dure-upgrade-'));
-  const installed = installReleased(FIRST_RELEASE, join(directory, 'program'));
+  const installed = installReleased(release, join(directory, 'program'));
+  const security = isFirst ? {} : peerTls(directory);
   const nodes = new Nodes(directory, [...founders, 'n4', 'app'], {
+    ...security,
     partitions: 16,
     // A machine that is busy with other tests is no fault of a release.
     limits: { requestTimeoutMs: '10s', silenceMaxMs: '3s', repairIntervalMs: '5s' },
@@ -60,35 +78,9 @@ describe('an upgrade from the release, one node at a time', () => {
     await nodes.settled();
   }
 
-  /** Every node does everything, and all others see it. */
   async function talk(round: string): Promise<void> {
-    const names = [...nodes.terminals.keys()];
-    const all = ['DURE.WITH', 'R=3', 'W=3', 'DO'];
-    for (const [index, name] of names.entries()) {
-      const [key, cart, bin] = [`{${round}${name}}`, `cart:${round}:${name}`, `bin:${round}:${name}`];
-      assert.equal(await nodes.ask(name, ...all, 'SET', key, 'x', 'PX', '3600000'), 'OK');
-      assert.equal(await nodes.ask(name, 'MSET', `${key}1`, '1', `${key}2`, '2'), 'OK');
-      const policy = await nodes.ask(name, 'DURE.POLICY', 'SET', cart, 'PA/EC', 'SIBLINGS');
-      assert.match(policy, /missed, \[\]/, policy);
-      for (const [i, other] of names.entries()) {
-        assert.equal(await nodes.ask(other, ...all, 'GET', key), 'x');
-        assert.equal(
-          await nodes.ask(other, 'DURE.WITH', 'PC/EC', 'DO', 'APPEND', bin, 'x'),
-          `(integer) ${i + 1}`,
-        );
-        assert.equal(await nodes.ask(other, 'INCR', `${key}count`), `(integer) ${i + 1}`);
-        assert.equal(await nodes.ask(other, 'SET', cart, other), 'OK');
-      }
-      const reader = names[(index + 1) % names.length]!;
-      const siblings = await nodes.ask(reader, 'DURE.GET', cart);
-      const [, context, values] = /context, ([^,]+), values, \[(.*)\]\]$/.exec(siblings)!;
-      assert.deepEqual(values!.split(', ').toSorted(), names.toSorted());
-      assert.equal(await nodes.ask(name, 'DURE.SET', cart, 'merged', 'CONTEXT', context!), 'OK');
-      assert.equal(await nodes.ask(reader, 'GET', cart), 'merged');
-      assert.equal(await nodes.ask(name, ...all, 'DEL', key), '(integer) 1');
-      assert.equal(await nodes.ask(reader, 'EXISTS', key, `${key}1`, `${key}2`), '(integer) 2');
-      assert.match(await nodes.ask(name, 'SCAN', '0', 'COUNT', '1000'), new RegExp(`\\{${round}${name}\\}1`));
-    }
+    await useStrings(nodes, round);
+    if (!isFirst) await useCollections(nodes, round);
   }
 
   it('begins with the release alone, and the present client is served by it', async () => {
@@ -99,30 +91,43 @@ describe('an upgrade from the release, one node at a time', () => {
   it('goes on with the first node', async () => {
     await replace('n1', DURE);
     await talk('b');
-    // Nodes of the release would let them in with all rights.
-    assert.match(await nodes.ask('n1', 'ACL', 'SETUSER', 'bob', 'on'), /older release.*nothing was changed/);
+    // Nodes of the first release would let them in with all rights.
+    if (isFirst)
+      assert.match(
+        await nodes.ask('n1', 'ACL', 'SETUSER', 'bob', 'on'),
+        /older release.*nothing was changed/,
+      );
   });
 
-  it('does not go back by accident, but does as the manual says; and forth again', async () => {
-    await nodes.stop('n1');
-    const { code, stderr } = await nodes.spawn('n1', installed.command, founders).finished(60_000);
-    assert.equal(code, 1, stderr);
-    assert.match(stderr, /a later release wrote it, and this one would misread it. Nothing was changed/);
-    nodes.spawn('n1', DURE, founders);
-    await nodes.ready('n1');
-    await nodes.settled();
-    await nodes.stop('n1');
-    for (const name of ['store', 'identity.json'])
-      rmSync(join(nodes.dataOf('n1'), name), { recursive: true });
-    nodes.spawn('n1', installed.command, founders);
-    await nodes.ready('n1');
-    await nodes.settled();
-    await talk('c');
-    await replace('n1', DURE);
-    const { stdout } = nodes.processes.get('n1')!;
-    assert.match(stdout, /storage-converted/);
-    assert.doesNotMatch(stdout, /disk-lost-rows|storage-set-aside|row-damaged/);
-  });
+  if (!isFirst)
+    it('goes back on the same data, and forth again', async () => {
+      await replace('n1', installed.command);
+      await talk('c');
+      await replace('n1', DURE);
+      assert.doesNotMatch(nodes.processes.get('n1')!.stdout, /disk-lost-rows|storage-set-aside|row-damaged/);
+    });
+
+  if (isFirst)
+    it('does not go back by accident, but does as the manual says; and forth again', async () => {
+      await nodes.stop('n1');
+      const { code, stderr } = await nodes.spawn('n1', installed.command, founders).finished(60_000);
+      assert.equal(code, 1, stderr);
+      assert.match(stderr, /a later release wrote it, and this one would misread it. Nothing was changed/);
+      nodes.spawn('n1', DURE, founders);
+      await nodes.ready('n1');
+      await nodes.settled();
+      await nodes.stop('n1');
+      for (const name of ['store', 'identity.json'])
+        rmSync(join(nodes.dataOf('n1'), name), { recursive: true });
+      nodes.spawn('n1', installed.command, founders);
+      await nodes.ready('n1');
+      await nodes.settled();
+      await talk('c');
+      await replace('n1', DURE);
+      const { stdout } = nodes.processes.get('n1')!;
+      assert.match(stdout, /storage-converted/);
+      assert.doesNotMatch(stdout, /disk-lost-rows|storage-set-aside|row-damaged/);
+    });
 
   it('takes in a member while both are there, which the release could', async () => {
     nodes.spawn('n4', DURE, founders);
@@ -169,6 +174,7 @@ describe('an upgrade from the release, one node at a time', () => {
   it('serves the client of the release, and an embedded node of it as a member', async () => {
     await useClient(released!, addresses(), 'z:');
     app = await useEmbedded(released!, {
+      ...security,
       nodeId: 'app',
       dataDir: nodes.dataOf('app'),
       join: founders.map((name) => nodes.url(name, '')),
@@ -192,4 +198,14 @@ describe('an upgrade from the release, one node at a time', () => {
     for (const { stdout, stderr } of nodes.processes.values())
       assert.doesNotMatch(stdout + stderr, /frame-damaged|"event":"crashed"/);
   });
-});
+
+  if (isFirst) return;
+
+  it('runs the programs of its guides with the present package', async () => {
+    await runClientGuide(release, directory, addresses());
+    await runEmbeddingGuide(release, directory);
+  });
+}
+
+for (const release of RELEASES)
+  describe(`an upgrade from ${release.commit}, one node at a time`, () => testUpgrade(release));
