@@ -10,18 +10,17 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { fileURLToPath } from 'node:url';
 import type { TopologyAnswer } from '../../src/http/api/topology-json.ts';
 import { httpCall, wholeText } from '../../src/main/http-call.ts';
 import { FakeKubelet, type PodSet } from '../support/fake-kubelet.ts';
 import { FakeKubernetes } from '../support/fake-kubernetes.ts';
-import { manifestsOf, renderChart } from '../support/helm.ts';
+import { renderChart } from '../support/helm.ts';
 import { OpenLoop } from '../support/open-loop.ts';
 import { freePortBase } from '../support/ports.ts';
 import { DURE, Started } from '../support/process.ts';
+import { skipWithout } from '../support/tools.ts';
 import { until } from '../support/wait.ts';
 
-const chart = fileURLToPath(new URL('../../deploy/helm/dure', import.meta.url));
 const namespace = 'data';
 const target = 40;
 const patienceMs = 60_000;
@@ -39,7 +38,7 @@ function render(base: number): PodSet & { readonly args: readonly string[]; read
     intervalMs: 500,
   };
   const values = { ports, autoscaler: { enabled: true, settings }, stop: { drainGrace: '0s' } };
-  const manifests = manifestsOf(renderChart(chart, { name: 'shop', namespace, values }));
+  const manifests = renderChart(values);
   const find = (kind: string, name: string): unknown =>
     manifests.find((each) => each.kind === kind && each.metadata.name === name);
   const deployment = find('Deployment', 'shop-autoscaler') as {
@@ -77,7 +76,9 @@ const three = 'steady: shop-0 shop-1 shop-2';
 const four = `${three} shop-3`;
 const five = `${four} shop-4`;
 
-test('pods of the chart found, join and leave, by load and by hand', async () => {
+test('pods of the chart found, join and leave, by load and by hand', {
+  skip: skipWithout('helm'),
+}, async () => {
   const folder = mkdtempSync(join(tmpdir(), 'dure-kubernetes-'));
   const base = await freePortBase(1);
   const httpPort = base + 2000;

@@ -1,6 +1,6 @@
 /**
- * The Helm chart, rendered without Helm and held against the schemas of Kubernetes and against our own
- * configuration. No cluster runs it here: docs/kubernetes.md says what that leaves open.
+ * The Helm chart, rendered by Helm and checked against the schemas of Kubernetes and against Dure's configuration.
+ * `test/integration/helm-upgrade.test.ts` has what needs an API server.
  */
 
 import assert from 'node:assert/strict';
@@ -9,7 +9,6 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
-import { fileURLToPath } from 'node:url';
 import * as client from '@kubernetes/client-node';
 import * as apps from 'kubernetes-models/apps/v1';
 import * as networking from 'kubernetes-models/networking.k8s.io/v1';
@@ -19,15 +18,8 @@ import * as core from 'kubernetes-models/v1';
 import { parse } from 'yaml';
 import { AUTOSCALE_SETTINGS, loadAutoscale } from '../../../src/main/autoscale/settings.ts';
 import { loadConfig, type NodeConfig } from '../../../src/main/config.ts';
-import { TemplateFailure } from '../../support/go-template.ts';
-import { type Manifest, manifestsOf, type Release, renderChart } from '../../support/helm.ts';
-
-const chart = fileURLToPath(new URL('../../../deploy/helm/dure', import.meta.url));
-
-function render(values: Release['values'] = {}, lookup?: Release['lookup']): Manifest[] {
-  const release = { name: 'shop', namespace: 'data', values };
-  return manifestsOf(renderChart(chart, lookup === undefined ? release : { ...release, lookup }));
-}
+import { CHART, type Manifest, renderChart as render, type Values } from '../../support/helm.ts';
+import { skipWithout } from '../../support/tools.ts';
 
 function one<T>(manifests: readonly Manifest[], kind: string, name = 'shop'): T {
   const found = manifests.filter((each) => each.kind === kind && each.metadata.name === name);
@@ -133,7 +125,7 @@ interface Texts {
   readonly data: Readonly<Record<string, string>>;
 }
 
-describe('the Helm chart', () => {
+describe('the Helm chart', { skip: skipWithout('helm') }, () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-helm-'));
   after(() => rmSync(directory, { recursive: true, force: true }));
 
@@ -206,7 +198,7 @@ describe('the Helm chart', () => {
   });
 
   test('nodes speak TLS with each other once there is a secret for it, and plain text by name until then', () => {
-    const load = (values: Release['values']): NodeConfig => {
+    const load = (values: Values): NodeConfig => {
       const file = join(directory, 'peers.yaml');
       writeFileSync(file, one<Texts>(render(values), 'ConfigMap').data['common.yaml']!);
       const { config, problems } = loadConfig({ file, environment: {} });
@@ -227,7 +219,7 @@ describe('the Helm chart', () => {
 
   test('the start script founds or joins by the ordinal, and knows no zone that is empty', () => {
     const script = (values: object): string =>
-      one<Texts>(render(values as Release['values']), 'ConfigMap').data['start.sh']!;
+      one<Texts>(render(values as Values), 'ConfigMap').data['start.sh']!;
     /** Runs it with a `dure` that says how it was called. */
     const run = (
       text: string,
@@ -338,15 +330,6 @@ describe('the Helm chart', () => {
     assert.ok(limit / 2 + kept / 2 ** 20 + 200 <= limit, `${limit} Mi`);
   });
 
-  test('an upgrade keeps the number of pods that the autoscaler set', () => {
-    const lookup = (args: readonly string[]): unknown => {
-      assert.deepEqual(args, ['apps/v1', 'StatefulSet', 'data', 'shop']);
-      return { spec: { replicas: 7 } };
-    };
-    assert.equal(one<Workload>(render({}, lookup), 'StatefulSet').spec.replicas, 7);
-    assert.equal(one<Workload>(render({ nodes: 5 }, lookup), 'StatefulSet').spec.replicas, 5);
-  });
-
   test('the autoscaler is called as it can be, with settings that it takes', () => {
     const manifests = render(everything);
     const { args = [] } = one<Workload>(manifests, 'Deployment', 'shop-autoscaler').spec.template.spec
@@ -363,7 +346,7 @@ describe('the Helm chart', () => {
     const { config, problems } = loadAutoscale({ file, flags: new Map(), environment: {} });
     assert.deepEqual(problems, []);
     assert.equal(config!.p99TargetMs, 20);
-    const schema = parse(readFileSync(join(chart, 'values.schema.json'), 'utf8')) as {
+    const schema = parse(readFileSync(join(CHART, 'values.schema.json'), 'utf8')) as {
       properties: { autoscaler: { properties: { settings: { properties: object } } } };
     };
     assert.deepEqual(
@@ -373,28 +356,15 @@ describe('the Helm chart', () => {
   });
 
   test('values that cannot be meant are refused, in words', () => {
-    const refused = (values: Release['values'], words: RegExp, kind?: new () => Error): void => {
-      assert.throws(
-        () => render(values),
-        (error: Error) => words.test(error.message) && (kind === undefined || error instanceof kind),
-      );
-    };
-    refused({ founder: 3 }, /values must NOT have additional properties/);
-    refused({ founders: 0 }, /founders must be >= 1/);
-    refused({ config: { nodeId: 'x' } }, /property name must be valid|must NOT be valid/);
-    refused({ zone: { fromPodLabel: true } }, /needs founders: 1/, TemplateFailure);
-    refused({ nodes: 2 }, /nodes must not be less than founders/, TemplateFailure);
+    const refused = (values: Values, words: RegExp): void => assert.throws(() => render(values), words);
+    refused({ founder: 3 }, /additional propert.*founder/i);
+    refused({ founders: 0 }, /founders.*(?:minimum|greater than or equal to 1)/);
+    refused({ config: { nodeId: 'x' } }, /nodeId/);
+    refused({ zone: { fromPodLabel: true } }, /needs founders: 1/);
+    refused({ nodes: 2 }, /nodes must not be less than founders/);
     const scaled = { enabled: true };
-    refused(
-      { autoscaler: { ...scaled, settings: { nodesMin: 2 } } },
-      /nodesMin must not be less/,
-      TemplateFailure,
-    );
-    refused({ autoscaler: scaled, persistence: { enabled: false } }, /needs persistence/, TemplateFailure);
-    refused(
-      { autoscaler: scaled, config: { storage: { engine: 'memory' } } },
-      /needs persistence/,
-      TemplateFailure,
-    );
+    refused({ autoscaler: { ...scaled, settings: { nodesMin: 2 } } }, /nodesMin must not be less/);
+    refused({ autoscaler: scaled, persistence: { enabled: false } }, /needs persistence/);
+    refused({ autoscaler: scaled, config: { storage: { engine: 'memory' } } }, /needs persistence/);
   });
 });
