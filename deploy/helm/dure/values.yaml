@@ -22,7 +22,8 @@ nodes: ""
 clusterName: dure
 # N: copies of each row.
 replicas: 3
-# Settings of the nodes, as in their configuration file (docs/settings.md): policy, policies, storage, limits, log, ...
+# Settings of the nodes, as in their configuration file (docs/settings.md): policy, storage, limits, http, tls, ...
+# Under "helm upgrade --reuse-values", null does not remove a setting: give it the value that you want.
 config:
   storage:
     engine: classic-level
@@ -33,9 +34,18 @@ password:
   secretName: ""
   secretKey: password
 
-# TLS between nodes: a secret with an authority, authority.crt and authority.key, by which each node makes its own
-# certificate (docs/kubernetes.md makes one). Without it nodes speak plain text: let nobody else reach their port for peers.
+# TLS between nodes: a secret with a CA certificate and its key, with which each node signs its own certificate
+# (docs/kubernetes.md makes one). Without it nodes speak plain text: let nobody else reach their peer port.
 peers:
+  secretName: ""
+  # The keys of that secret; tls.crt and tls.key in one from cert-manager.
+  secretKeys:
+    certificate: authority.crt
+    key: authority.key
+
+# TLS for Redis and HTTP clients: a secret with tls.crt, tls.key and ca.crt, as cert-manager makes it. It is mounted at
+# /etc/dure-tls. Plain text is accepted too, until config.tls.required is true; only then is ca.crt needed.
+tls:
   secretName: ""
 
 ports:
@@ -63,21 +73,24 @@ persistence:
   size: 10Gi
   # The default class of the cluster if left empty.
   storageClass: ""
-  accessModes: [ReadWriteOnce]
+  # Fixed at installation. [ReadWriteOncePod] keeps a second pod off the volume, and needs a CSI driver. Empty: the mode
+  # of the installed release, or else ReadWriteOnce.
+  accessModes: []
   # What becomes of the volume of a pod that was taken away. Retain: it waits for the next pod of that name, and is
   # emptied then if its node had left. Delete saves the disk, and loses what a pod held that was ended before it left.
   whenScaled: Retain
   whenDeleted: Retain
 
 # Node.js takes up to half of the memory limit for its heap. Beside that there must be room for what storage keeps in
-# memory (config.storage: cacheBytes, writeBufferBytes twice, hotBytesMax), for what clients are sent
-# (config.limits.bufferedBytesMax), and 200Mi for the program itself and the hook that runs when the pod ends.
+# memory (config.storage: cacheBytes, hotBytesMax, and six times writeBufferBytes: five commit logs and the one being
+# flushed), for client buffers (config.limits.bufferedBytesMax), and 300Mi for the program, its storage thread and the
+# preStop hook. Indexes and filters add about 6 bytes a row.
 resources:
   requests:
     cpu: "1"
     memory: 512Mi
   limits:
-    memory: 1536Mi
+    memory: 1792Mi
 
 # Before a pod ends it drains, or leaves the cluster if there are to be fewer pods.
 stop:
@@ -142,6 +155,10 @@ autoscaler:
     limits:
       memory: 384Mi
 
+# More volumes for the pods of nodes, and their mounts, as Kubernetes spells them: for files that config names.
+extraVolumes: []
+extraVolumeMounts: []
+
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
@@ -152,6 +169,8 @@ podSecurityContext:
   runAsUser: 1000
   runAsGroup: 1000
   fsGroup: 1000
+  # Data files are private to the node's user. The default policy would open them to the group at every mount.
+  fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     type: RuntimeDefault
 containerSecurityContext:

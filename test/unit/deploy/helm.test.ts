@@ -90,8 +90,16 @@ const everything = {
   priorityClassName: 'high',
   service: { annotations: { a: 'b' } },
   serviceAccount: { annotations: { a: 'b' } },
+  extraVolumes: [{ name: 'files', configMap: { name: 'files' } }],
+  extraVolumeMounts: [{ name: 'files', mountPath: '/etc/files' }],
   config: { policy: 'PC/EC', limits: { requestTimeoutMs: '2s' } },
 };
+
+const withTls = (tls: Values): Values => ({
+  autoscaler: { enabled: true },
+  tls: { secretName: 'shop-tls' },
+  config: { tls },
+});
 
 interface Pod {
   readonly enableServiceLinks?: boolean;
@@ -130,7 +138,12 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
   after(() => rmSync(directory, { recursive: true, force: true }));
 
   test('every object fits the schemas of Kubernetes and has no field that there is not', () => {
-    const sets = [{}, everything, { persistence: { enabled: false }, stop: { leaveWhenScaledDown: false } }];
+    const sets = [
+      {},
+      everything,
+      withTls({ required: true }),
+      { persistence: { enabled: false }, stop: { leaveWhenScaledDown: false } },
+    ];
     for (const values of sets) {
       const manifests = render(values);
       assert.ok(manifests.length >= 5);
@@ -215,6 +228,61 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     // On its way there it takes both.
     assert.equal(load({ peers: { secretName: 'own' }, config: { insecure: true } }).insecure, true);
     assert.equal(load({ config: { insecure: true } }).insecure, true);
+  });
+
+  function configOf(values: Values): NodeConfig {
+    const file = join(directory, 'common.yaml');
+    writeFileSync(file, one<Texts>(render(values), 'ConfigMap').data['common.yaml']!);
+    const { config, problems } = loadConfig({ file, environment: {} });
+    assert.deepEqual(problems, []);
+    return config!;
+  }
+
+  const podOf = (manifests: readonly Manifest[], kind: string, name: string): client.V1PodSpec =>
+    one<client.V1StatefulSet>(manifests, kind, name).spec!.template.spec!;
+
+  test('the CA for peers may be a secret of cert-manager, and null for insecure then means TLS only', () => {
+    const secretKeys = { certificate: 'tls.crt', key: 'tls.key' };
+    const { peers, insecure } = configOf({
+      peers: { secretName: 'ca', secretKeys },
+      config: { insecure: null },
+    });
+    assert.deepEqual(
+      [peers!.authorityFile, peers!.authorityKeyFile, insecure],
+      ['/etc/dure-peers/tls.crt', '/etc/dure-peers/tls.key', undefined],
+    );
+  });
+
+  test('config.http is merged with the host names of the chart', () => {
+    const http = { api: false, origins: ['https://admin.example'], keepAliveMs: '2m', hosts: ['b.example'] };
+    assert.deepEqual(configOf({ httpHosts: ['a.example'], config: { http } }).http, {
+      ...http,
+      keepAliveMs: 120_000,
+      hosts: ['shop', 'shop.data.svc', 'a.example', 'b.example'],
+    });
+  });
+
+  test('extra volumes are mounted, and peer certificates in them do not open the port to plain text', () => {
+    const { volumes, containers } = podOf(render(everything), 'StatefulSet', 'shop');
+    assert.deepEqual(volumes!.at(-1), everything.extraVolumes[0]);
+    assert.deepEqual(containers[0]!.volumeMounts!.at(-1), everything.extraVolumeMounts[0]);
+    const peers = { authorityFile: '/etc/files/ca.crt', authorityKeyFile: '/etc/files/ca.key' };
+    assert.equal(configOf({ config: { peers } }).insecure, undefined);
+  });
+
+  test('the autoscaler gets the CA when TLS is required, and the private key only to present a certificate', () => {
+    const tlsOf = (tls: Values): unknown[] => {
+      const { containers, volumes } = podOf(render(withTls(tls)), 'Deployment', 'shop-autoscaler');
+      const secret = volumes!.find(({ name }) => name === 'tls')?.secret;
+      const keys = secret && (secret.items?.map(({ key }) => key) ?? 'all');
+      return [containers[0]!.env?.map(({ name }) => name), keys];
+    };
+    assert.deepEqual(tlsOf({ required: false }), [undefined, undefined]);
+    assert.deepEqual(tlsOf({ required: true }), [['DURE_TLS_AUTHORITY_FILE'], ['ca.crt']]);
+    assert.deepEqual(tlsOf({ required: true, clientAuthorityFile: '/etc/dure-tls/ca.crt' }), [
+      ['DURE_TLS_AUTHORITY_FILE', 'DURE_TLS_CERTIFICATE_FILE', 'DURE_TLS_KEY_FILE'],
+      'all',
+    ]);
   });
 
   test('the start script founds or joins by the ordinal, and knows no zone that is empty', () => {
@@ -326,8 +394,8 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     writeFileSync(file, one<Texts>(manifests, 'ConfigMap').data['common.yaml']!);
     const { storage, limits } = loadConfig({ file, environment: {} }).config!;
     const kept =
-      storage.cacheBytes + 2 * storage.writeBufferBytes + storage.hotBytesMax + limits.bufferedBytesMax;
-    assert.ok(limit / 2 + kept / 2 ** 20 + 200 <= limit, `${limit} Mi`);
+      storage.cacheBytes + 6 * storage.writeBufferBytes + storage.hotBytesMax + limits.bufferedBytesMax;
+    assert.ok(limit / 2 + kept / 2 ** 20 + 300 <= limit, `${limit} Mi`);
   });
 
   test('the autoscaler is called as it can be, with settings that it takes', () => {
@@ -360,6 +428,11 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     refused({ founder: 3 }, /additional propert.*founder/i);
     refused({ founders: 0 }, /founders.*(?:minimum|greater than or equal to 1)/);
     refused({ config: { nodeId: 'x' } }, /nodeId/);
+    for (const section of ['password', 'peers', 'tls'])
+      refused({ [section]: { secretName: null } }, /secretName/);
+    refused({ config: { tls: { required: true } } }, /needs a certificate/);
+    refused(withTls({ certificateFile: '/etc/own.crt' }), /either the secret or these/);
+    refused({ peers: { secretName: 'ca' }, config: { peers: { authorityFile: '/a' } } }, /only one of them/);
     refused({ zone: { fromPodLabel: true } }, /needs founders: 1/);
     refused({ nodes: 2 }, /nodes must not be less than founders/);
     const scaled = { enabled: true };

@@ -1,3 +1,8 @@
+{{- /*
+"helm upgrade --reuse-values" renders with the values of the installed chart, not with this chart's values.yaml. So a value
+that a released chart lacks may be missing with its whole section: read it as (.Values.section).name, and give its default here.
+*/ -}}
+
 {{- define "dure.name" -}}
 {{- default .Release.Name .Values.fullnameOverride | trunc 52 | trimSuffix "-" -}}
 {{- end -}}
@@ -38,7 +43,74 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{ include "dure.node" . }}.{{ include "dure.headless" .root }}.{{ .root.Release.Namespace }}.svc
 {{- end -}}
 
+{{- /* The value "config", with the settings that follow from other values. */ -}}
+{{- define "dure.config" -}}
+{{- $config := deepCopy (default (dict) .Values.config) -}}
+{{- $name := include "dure.name" . -}}
+{{- $http := default (dict) $config.http -}}
+{{- $hosts := list $name (printf "%s.%s.svc" $name .Release.Namespace) -}}
+{{- $_ := set $http "hosts" (concat $hosts (default (list) .Values.httpHosts) (default (list) $http.hosts)) -}}
+{{- $_ = set $config "http" $http -}}
+{{- if (.Values.peers).secretName -}}
+{{- $keys := default (dict) .Values.peers.secretKeys -}}
+{{- $certificate := printf "/etc/dure-peers/%s" (default "authority.crt" $keys.certificate) -}}
+{{- $key := printf "/etc/dure-peers/%s" (default "authority.key" $keys.key) -}}
+{{- $_ = set $config "peers" (dict "authorityFile" $certificate "authorityKeyFile" $key) -}}
+{{- /* A node refuses an empty security setting. Here null asks for the default, which is TLS only. */ -}}
+{{- if kindIs "invalid" $config.insecure -}}
+{{- $_ = unset $config "insecure" -}}
+{{- end -}}
+{{- else if not (or (hasKey $config "insecure") (hasKey $config "peers")) -}}
+{{- $_ = set $config "insecure" true -}}
+{{- end -}}
+{{- toYaml $config -}}
+{{- end -}}
+
+{{- /* Not empty if clients must use the certificate of tls.secretName. */ -}}
+{{- define "dure.tlsRequired" -}}
+{{- if and (.Values.tls).secretName ((.Values.config).tls).required -}}true{{- end -}}
+{{- end -}}
+
+{{- /*
+TLS files are named by variables, which "dure" commands and hooks in the pod read too. Unlike the ConfigMap, variables never
+change in a running pod, so they always match its volumes.
+*/ -}}
+{{- define "dure.tlsCertificateEnv" -}}
+- name: DURE_TLS_CERTIFICATE_FILE
+  value: /etc/dure-tls/tls.crt
+- name: DURE_TLS_KEY_FILE
+  value: /etc/dure-tls/tls.key
+{{- end -}}
+
+{{- /* With this variable commands use HTTPS only, so it must wait until all nodes have a certificate. */ -}}
+{{- define "dure.tlsAuthorityEnv" -}}
+- name: DURE_TLS_AUTHORITY_FILE
+  value: /etc/dure-tls/ca.crt
+{{- end -}}
+
+{{- /* The StatefulSet's access modes. Takes "root" and "existing", the installed StatefulSet. */ -}}
+{{- define "dure.accessModes" -}}
+{{- $modes := .root.Values.persistence.accessModes -}}
+{{- range ((.existing).spec).volumeClaimTemplates -}}
+{{- if and $modes (ne (toJson $modes) (toJson .spec.accessModes)) -}}
+{{- fail (printf "persistence.accessModes cannot be changed in an installed release: leave it empty, or set it to %s" (toJson .spec.accessModes)) -}}
+{{- end -}}
+{{- $modes = .spec.accessModes -}}
+{{- end -}}
+{{- toYaml (default (list "ReadWriteOnce") $modes) -}}
+{{- end -}}
+
 {{- define "dure.check" -}}
+{{- $tls := default (dict) (.Values.config).tls -}}
+{{- if and (.Values.tls).secretName (or $tls.certificateFile $tls.keyFile $tls.authorityFile) -}}
+{{- fail "tls.secretName provides config.tls.certificateFile, keyFile and authorityFile: set either the secret or these" -}}
+{{- end -}}
+{{- if and $tls.required (not (.Values.tls).secretName) (not $tls.certificateFile) -}}
+{{- fail "config.tls.required needs a certificate: set tls.secretName" -}}
+{{- end -}}
+{{- if and (.Values.peers).secretName (.Values.config).peers -}}
+{{- fail "peers.secretName provides config.peers: set only one of them" -}}
+{{- end -}}
 {{- if and .Values.zone.fromPodLabel (gt (int .Values.founders) 1) -}}
 {{- fail "zone.fromPodLabel needs founders: 1: founders must agree on their zones before they run; those who join tell theirs" -}}
 {{- end -}}

@@ -1,4 +1,6 @@
 {{- if .Values.autoscaler.enabled }}
+{{- $usesTls := include "dure.tlsRequired" . }}
+{{- $needsCertificate := and $usesTls ((.Values.config).tls).clientAuthorityFile }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -60,13 +62,21 @@ spec:
             {{- if .Values.autoscaler.dryRun }}
             - --dry-run
             {{- end }}
-          {{- if ne .Values.password.secretName "" }}
+          {{- if or (ne .Values.password.secretName "") $usesTls }}
           env:
+            {{- if $usesTls }}
+            {{- include "dure.tlsAuthorityEnv" . | nindent 12 }}
+            {{- end }}
+            {{- if $needsCertificate }}
+            {{- include "dure.tlsCertificateEnv" . | nindent 12 }}
+            {{- end }}
+            {{- if ne .Values.password.secretName "" }}
             - name: DURE_PASSWORD
               valueFrom:
                 secretKeyRef:
                   name: {{ .Values.password.secretName }}
                   key: {{ .Values.password.secretKey }}
+            {{- end }}
           {{- end }}
           ports:
             - name: http
@@ -88,7 +98,23 @@ spec:
             - name: settings
               mountPath: /etc/dure
               readOnly: true
+            {{- if $usesTls }}
+            - name: tls
+              mountPath: /etc/dure-tls
+              readOnly: true
+            {{- end }}
       volumes:
+        {{- if $usesTls }}
+        - name: tls
+          secret:
+            secretName: {{ .Values.tls.secretName }}
+            defaultMode: 0440
+            {{- if not $needsCertificate }}
+            items:
+              - key: ca.crt
+                path: ca.crt
+            {{- end }}
+        {{- end }}
         - name: settings
           configMap:
             name: {{ include "dure.name" . }}-autoscaler

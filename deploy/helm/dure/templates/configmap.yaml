@@ -22,23 +22,7 @@ data:
       resp: {{ .Values.ports.resp }}
       peer: {{ .Values.ports.peer }}
       http: {{ .Values.ports.http }}
-    http:
-      hosts:
-        - {{ $name }}
-        - {{ $name }}.{{ .Release.Namespace }}.svc
-        {{- range .Values.httpHosts }}
-        - {{ . | quote }}
-        {{- end }}
-    {{- if ne .Values.peers.secretName "" }}
-    peers:
-      authorityFile: /etc/dure-peers/authority.crt
-      authorityKeyFile: /etc/dure-peers/authority.key
-    {{- else if not (hasKey .Values.config "insecure") }}
-    insecure: true
-    {{- end }}
-    {{- with .Values.config }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "dure.config" . | nindent 4 }}
   # Who founds the cluster together; the same for every founder. None when it is one alone.
   founders.yaml: |
     {{- if gt (int .Values.founders) 1 }}

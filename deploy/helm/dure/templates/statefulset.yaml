@@ -113,6 +113,12 @@ spec:
                   name: {{ .Values.password.secretName }}
                   key: {{ .Values.password.secretKey }}
             {{- end }}
+            {{- if (.Values.tls).secretName }}
+            {{- include "dure.tlsCertificateEnv" . | nindent 12 }}
+            {{- end }}
+            {{- if include "dure.tlsRequired" . }}
+            {{- include "dure.tlsAuthorityEnv" . | nindent 12 }}
+            {{- end }}
           ports:
             - name: resp
               containerPort: {{ .Values.ports.resp }}
@@ -153,25 +159,42 @@ spec:
             - name: config
               mountPath: /etc/dure
               readOnly: true
-            {{- if ne .Values.peers.secretName "" }}
+            {{- if (.Values.peers).secretName }}
             - name: peers
               mountPath: /etc/dure-peers
               readOnly: true
             {{- end }}
+            {{- if (.Values.tls).secretName }}
+            - name: tls
+              mountPath: /etc/dure-tls
+              readOnly: true
+            {{- end }}
             - name: scratch
               mountPath: /tmp
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: config
           configMap:
             name: {{ $name }}
-        {{- if ne .Values.peers.secretName "" }}
+        {{- if (.Values.peers).secretName }}
         - name: peers
           secret:
             secretName: {{ .Values.peers.secretName }}
             defaultMode: 0440
         {{- end }}
+        {{- if (.Values.tls).secretName }}
+        - name: tls
+          secret:
+            secretName: {{ .Values.tls.secretName }}
+            defaultMode: 0440
+        {{- end }}
         - name: scratch
           emptyDir: {}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
         {{- if not .Values.persistence.enabled }}
         - name: data
           emptyDir: {}
@@ -186,7 +209,7 @@ spec:
           {{- include "dure.selector" . | nindent 10 }}
       spec:
         accessModes:
-          {{- toYaml .Values.persistence.accessModes | nindent 10 }}
+          {{- include "dure.accessModes" (dict "root" . "existing" $existing) | nindent 10 }}
         {{- with .Values.persistence.storageClass }}
         storageClassName: {{ . }}
         {{- end }}
