@@ -1,8 +1,8 @@
 /**
  * Installs the third-party programs that the tests and benchmarks use, and exits with 1 if one is still missing.
  *
- * - Into a cache outside the checkout (`TOOLS_CACHE`), without root: Redis in the version that Dure announces, Helm and
- *   Django from conda-forge (needs micromamba), and promtool from Debian's package.
+ * - Into a cache outside the checkout (`TOOLS_CACHE`), without root: Redis in the version that Dure announces, Helm,
+ *   kube-apiserver, kubectl, etcd and Django from conda-forge (needs micromamba), and promtool from Debian's package.
  * - With apt-get, as root: redis-cli, redis-benchmark, python3-redis, python3-celery, Chromium, zsh and fish.
  */
 
@@ -15,6 +15,7 @@ import {
   PYTHON_PACKAGES,
   pythonWithDjango,
   REDIS_SERIES,
+  type Reference,
   TOOLS_CACHE,
 } from '../test/support/tools.ts';
 
@@ -101,21 +102,22 @@ interface CachedTool {
 
 /** Packages of Python source alone, for the Python that is there: Django 5.2 runs on Python 3.10 and later. */
 const pythonPackages = ['django=5.2', 'asgiref', 'sqlparse', 'redis-py', 'async-timeout'];
-const condaAdvice = 'Put it on the PATH, or install micromamba and run this script again.';
+
+function condaTool(name: Reference, packageSpec: string): CachedTool {
+  return {
+    what: `${name} (${packageSpec} of conda-forge)`,
+    isInstalled: () => findReference(name) !== undefined,
+    install: () => installFromCondaForge(join(TOOLS_CACHE, name), [packageSpec]),
+    advice: 'Put it on the PATH, or install micromamba and run this script again.',
+  };
+}
 
 const cachedTools: readonly CachedTool[] = [
-  {
-    what: `redis-server ${REDIS_SERIES}`,
-    isInstalled: () => findReference('redis-server') !== undefined,
-    install: () => installFromCondaForge(join(TOOLS_CACHE, 'redis-server'), [`redis-server=${REDIS_SERIES}`]),
-    advice: condaAdvice,
-  },
-  {
-    what: 'helm',
-    isInstalled: () => findReference('helm') !== undefined,
-    install: () => installFromCondaForge(join(TOOLS_CACHE, 'helm'), ['kubernetes-helm=3']),
-    advice: condaAdvice,
-  },
+  condaTool('redis-server', `redis-server=${REDIS_SERIES}`),
+  condaTool('helm', 'kubernetes-helm=3'),
+  condaTool('kube-apiserver', 'kubernetes-server=1.34'),
+  condaTool('kubectl', 'kubernetes-client=1.34'),
+  condaTool('etcd', 'etcd'),
   {
     what: 'promtool',
     isInstalled: () => findReference('promtool') !== undefined,

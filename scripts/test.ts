@@ -99,6 +99,7 @@ const long = [
     'examples',
     'grow',
     'handoff',
+    'helm-upgrade',
     'jobs',
     'kill-five',
     'kubernetes',
