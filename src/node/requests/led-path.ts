@@ -159,8 +159,12 @@ export class LedPath implements RoundPath {
 
   /** Whether what this node holds is known to be the newest. That it still leads shows when the round ends. */
   #isNewest(rowKey: RowKey, own: Held): boolean {
-    const newest = this.#lead!.newestOf(rowKey);
-    return newest !== undefined && isSame(own, newest);
+    const lead = this.#lead!;
+    const newest = lead.newestOf(rowKey);
+    if (newest === undefined || !isSame(own, newest)) return false;
+    // A key that is linearizable only by override may have been written past the leader. One with a write still in the redo
+    // record is trusted: no replica holds that row yet, so a guard on it would fail.
+    return lead.pending.has(rowKey) || this.#strict.isAlwaysLed(rowKey);
   }
 
   /** What this node holds of a key; undefined where its word does not count, or it cannot tell at once. */

@@ -7,7 +7,7 @@
 import type { ByteString, ByteWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../coordinator/policy.ts';
-import { isSamePolicy } from '../../coordinator/policy.ts';
+import { isSamePolicy, isSerial } from '../../coordinator/policy.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { slotOf } from '../../ring/slots.ts';
@@ -60,6 +60,7 @@ export class Updates {
     this.#strict = strict;
     this.#known = known;
     strict.finish = (rowKey, done) => this.#finish(rowKey, done);
+    strict.isAlwaysLed = (rowKey) => isSerial(policies.policyOf(rowKeyUserKey(rowKey)), context.n);
   }
 
   /** Has what was left in the record of a slot decided, and its owners told. */

@@ -90,6 +90,8 @@ export class StrictSlots implements FamilyHandler {
   #tickAt = 0;
   /** Has the coordinator of a key write a record in the place of those that were left behind in its slot. */
   finish: (rowKey: RowKey, done: () => void) => void = (_, done) => done();
+  /** Returns true if the key's own policy sends its writes through the leader; false if only some requests ask for that. */
+  isAlwaysLed: (rowKey: RowKey) => boolean = () => true;
   #finishing = 0;
   #finishAt = 0;
 

@@ -183,6 +183,14 @@ describe('large commands', () => {
 });
 
 describe('when nodes fail', () => {
+  it('DURE.WITH PC/EC sees a write under PA/EC that the leader missed', () => {
+    const { cluster, coordinator, third, client, other } = scene();
+    client.ask('mset a{t} 1 b{t} 1', 'dure.with PC/EC do mget a{t} b{t}');
+    cluster.hold(third, coordinator);
+    assert.equal(other.ask('set a{t} 2'), '+OK|');
+    assert.equal(client.ask('dure.with PC/EC do mget a{t} b{t}'), '*2|$1|2|$1|1|');
+  });
+
   for (const policy of ['PA/EC', 'PC/EC'] as const) {
     it(`MGET is answered though the coordinator dies under it, under ${policy}`, () => {
       const { cluster, coordinator, client } = scene({ policy });
