@@ -19,13 +19,15 @@ const requests: ReadonlySet<PropertyKey> = new Set([
 /** A client of one node. */
 export class PumpedClient {
   readonly client: FakeClient;
+  /** The node as its dispatcher sees it. */
+  readonly node: NodeApi;
   /** While set, the requests that its commands make of the node wait here until the test calls them. */
   held: (() => void)[] | undefined = undefined;
   readonly #cluster: PumpedCluster;
 
   constructor(cluster: PumpedCluster, id: string, dispatcherClass?: typeof Dispatcher) {
     this.#cluster = cluster;
-    const node: NodeApi = new Proxy(cluster.node(id), {
+    this.node = new Proxy(cluster.node(id), {
       get: (target, name) => {
         const member = Reflect.get(target, name, target);
         if (typeof member !== 'function') return member;
@@ -35,7 +37,7 @@ export class PumpedClient {
         };
       },
     });
-    this.client = fakeServer(node, dispatcherClass).client;
+    this.client = fakeServer(this.node, dispatcherClass).client;
   }
 
   /** Sends a command: its words, or a line of them apart by spaces. */

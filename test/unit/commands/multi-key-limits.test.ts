@@ -2,12 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { LocalCommands } from '../../../embed/local-commands.ts';
 import { GROUP_KEYS_MAX } from '../../../src/commands/key-groups.ts';
 import { POLICY_PRESETS } from '../../../src/coordinator/policy.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
+import { showReply } from '../../support/fake-facts.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../support/scripts.ts';
+import { OPERATIONS, SCRIPTS } from '../../support/scripts.ts';
 
 const strict = { prefix: 's', policy: POLICY_PRESETS['PC/EC'] };
 
@@ -128,6 +130,22 @@ describe('MGET at the coordinator', () => {
     assert.match(client.ask('info stats'), /keyspace_hits:1\|keyspace_misses:1\|/);
     cluster.advance(300);
     assert.deepEqual(client.client.messages, ['>2|$10|invalidate|*1|$4|a{t}|']);
+  });
+});
+
+describe('an embedded node', () => {
+  it('reads the union of sets of one slot in one request', () => {
+    const { cluster, client, other } = scene({ policy: 'PC/EC' });
+    other.ask('sadd a{t} 1', 'sadd b{t} 2');
+    const held: (() => void)[] = [];
+    client.held = held;
+    let shownReply = '';
+    new LocalCommands(client.node, SCRIPTS, 0).run(['SUNION', 'a{t}', 'b{t}'], {}, 'none', (error, reply) => {
+      shownReply = error?.message ?? showReply(reply);
+    });
+    held[0]!();
+    cluster.pump();
+    assert.equal(shownReply, '*2|$1|1|$1|2|');
   });
 });
 
