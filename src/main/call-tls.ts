@@ -103,9 +103,9 @@ async function connectHttps(
   const socket = await handshake(connect(options), signal);
   const code = String(socket.authorizationError);
   const isMisnamed = code === 'ERR_TLS_CERT_ALTNAME_INVALID';
-  // Nobody is between two ends of a loopback connection, and certificates are rarely issued for 127.0.0.1.
-  const isLocal = isLoopback(socket.remoteAddress) && (ca === undefined || isMisnamed);
-  if (socket.authorized || isLocal) return socket;
+  // A connection within one machine cannot be intercepted, and certificates are rarely issued for 127.0.0.1.
+  const isLocal = isLoopback(socket.remoteAddress) || socket.remoteAddress === socket.localAddress;
+  if (socket.authorized || (isLocal && (ca === undefined || isMisnamed))) return socket;
   socket.destroy();
   const advice = isMisnamed
     ? `it is not issued for ${host}`
