@@ -18,7 +18,12 @@ import type { MemberView, NodeApi, NodeFigures } from '../node/api/api.ts';
 import type { MoveFigures } from '../node/api/move-figures.ts';
 import type { NodeStatus } from '../node/api/status.ts';
 import { SIBLING_BOUNDS } from '../node/shared/sibling-watch.ts';
-import { type CertificateView, type PeerCertificateView, warningTimeOf } from './certificate.ts';
+import {
+  type CertificateView,
+  type PeerCertificateView,
+  warningTimeOf,
+  withCertificates,
+} from './certificate.ts';
 import { type RefusalTimes, withClientLimits } from './client-limits.ts';
 import {
   PUBSUB_COUNTERS,
@@ -289,8 +294,9 @@ export class Metrics {
   async page(): Promise<string> {
     const { node } = this.#sources;
     this.#figures = node.figures();
-    this.#status = withClientLimits(node.status(), this.#sources.door.statistics);
-    this.#readiness = readinessOf(node, this.#sources.fault(), this.#status);
+    const status = withClientLimits(node.status(), this.#sources.door.statistics);
+    this.#readiness = readinessOf(node, this.#sources.fault(), status);
+    this.#status = withCertificates(status, this.#sources);
     return await this.registry.metrics();
   }
 

@@ -69,7 +69,10 @@ describe('TLS for clients', () => {
     const { reasons, verdict } = JSON.parse(await get('/status'));
     assert.equal(verdict, 'degraded');
     assert.match(reasons[0].what, /the certificate for clients expires in 9 days/);
-    assert.match(await get('/metrics'), /^dure_certificate_expiry_timestamp_seconds \d+$/m);
+    const metrics = await get('/metrics');
+    assert.match(metrics, /^dure_certificate_expiry_timestamp_seconds \d+$/m);
+    assert.match(metrics, /^dure_certificate_warning_timestamp_seconds \d+$/m);
+    assert.match(metrics, /^dure_verdict 1$/m);
   });
 
   /** Writes with redis-py, and goes on when it is told to. */

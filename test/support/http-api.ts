@@ -62,7 +62,15 @@ export async function withHttpApi(
 ): Promise<void> {
   const logged: string[] = [];
   const log: Log = { write: (_level, event, fields) => logged.push(`${event} ${JSON.stringify(fields)}`) };
-  const sources = { node, door: quietServer(), version: '1.2.3', fault: () => undefined, drain, peers };
+  const sources = {
+    node,
+    door: quietServer(),
+    version: '1.2.3',
+    fault: () => undefined,
+    drain,
+    peers,
+    certificates: peers.certificates,
+  };
   const { dispatcher, facts } = fakeServer(node);
   facts.password = password;
   const commands = dispatcher.context;
