@@ -181,6 +181,7 @@ limits: {requestTimeoutMs: 250ms, pairBytesMax: 1MiB}
     assert.deepEqual(byFlags.tls, {
       certificateFile: certificate,
       keyFile: certificate,
+      authorityFile: certificate,
       clientAuthorityFile: certificate,
       required: true,
     });
