@@ -3,7 +3,7 @@
  */
 
 import { type ByteString, byteString, utf8Text } from '../base/bytes.ts';
-import { type ErrorReply, MapReply, OK, PONG, RESET } from '../resp/value.ts';
+import { type ErrorReply, MapReply, OK, PONG, RESET, type RespValue } from '../resp/value.ts';
 import { DATABASE_COUNT } from '../ring/databases.ts';
 import { DEFAULT_USER } from '../users/account.ts';
 import { clampedIntegerOf, integer32Of, isWord, refuse, syntaxError } from './arguments.ts';
@@ -11,7 +11,13 @@ import { checkName, setName } from './client.ts';
 import type { Call, HandlerTable } from './command.ts';
 import { noteDenial } from './permission.ts';
 import { onlyListens } from './pubsub.ts';
-import { ERROR_DB_INDEX, ERROR_PROTOCOL_VERSION, ERROR_WRONG_PASSWORD, errorReply } from './replies.ts';
+import {
+  CommandError,
+  ERROR_DB_INDEX,
+  ERROR_PROTOCOL_VERSION,
+  ERROR_WRONG_PASSWORD,
+  errorReply,
+} from './replies.ts';
 import type { Session } from './session.ts';
 import { REDIS_VERSION } from './versions.ts';
 
@@ -25,6 +31,39 @@ const errorDatabases = errorReply(
 const errorNoPassword = errorReply(
   'ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?',
 );
+
+const errorThrottled = errorReply(
+  'TRYAGAIN too many failed logins from this address; the password was not checked; try again later',
+);
+
+/**
+ * Runs a command that checks passwords as soon as the throttle allows it. The connection is not read meanwhile.
+ * @param run returns the reply, or throws it as a CommandError
+ */
+function throttled(call: Call, credentials: readonly Uint8Array[], run: () => RespValue): void {
+  const { session } = call;
+  const { users } = call.context;
+  const check = (failed: () => void): void => {
+    session.blocked = false;
+    const reply = session.closed ? errorThrottled : replyOf(run);
+    if (reply === ERROR_WRONG_PASSWORD) failed();
+    call.reply(reply);
+  };
+  const host = session.address.replace(/:\d+$|[[\]]/g, '');
+  session.blocked = true;
+  if (users.throttle.submit({ host, digest: () => users.digestOf(credentials), check })) return;
+  session.blocked = false;
+  refuse(errorThrottled);
+}
+
+function replyOf(run: () => RespValue): RespValue {
+  try {
+    return run();
+  } catch (error) {
+    if (error instanceof CommandError) return error.reply;
+    throw error;
+  }
+}
 
 /** Lets the session in, or gives the error. */
 function authenticate(call: Call, user: ByteString, password: Uint8Array): ErrorReply | undefined {
@@ -46,10 +85,17 @@ function auth(call: Call): void {
   if (args.length > 3) syntaxError();
   if (args.length === 2 && call.context.users.default.isOpen) refuse(errorNoPassword);
   const user = args.length === 3 ? byteString(args[1]!) : DEFAULT_USER;
-  call.reply(authenticate(call, user, args[args.length - 1]!) ?? OK);
+  throttled(call, args.slice(1), () => authenticate(call, user, args[args.length - 1]!) ?? OK);
 }
 
 function hello(call: Call): void {
+  const { args } = call;
+  const credentials = args.flatMap((arg, at) => (isWord(arg, 'AUTH') ? args.slice(at + 1, at + 3) : []));
+  if (credentials.length === 0) call.reply(handshake(call));
+  else throttled(call, credentials, () => handshake(call));
+}
+
+function handshake(call: Call): MapReply {
   const { args, session } = call;
   const version = args.length > 1 ? clampedIntegerOf(args[1]!, errorVersionText) : session.protocol;
   if (version !== 2 && version !== 3) refuse(ERROR_PROTOCOL_VERSION);
@@ -73,7 +119,7 @@ function hello(call: Call): void {
   if (!session.authenticated) refuse(errorHelloAuth);
   if (name !== undefined) setName(session, name);
   session.protocol = version;
-  call.reply(welcome(session));
+  return welcome(session);
 }
 
 /** `mode` is `cluster` even for one node, so that cluster clients work with any number of them. */

@@ -16,6 +16,7 @@ import type { NodeApi, PolicyDone, VersionsChange } from '../node/api/api.ts';
 import { TOPIC_PATTERN } from '../node/api/pubsub.ts';
 import { Account, DEFAULT_USER } from '../users/account.ts';
 import type { KnownCommands } from '../users/known-command.ts';
+import { LoginThrottle } from '../users/login-throttle.ts';
 import { hasSpaces } from '../users/selector.ts';
 import { mergedRules, UserRules } from '../users/user-rules.ts';
 import { refuse } from './arguments.ts';
@@ -34,9 +35,9 @@ const errorDefault = errorReply("ERR The 'default' user cannot be removed");
 const noBytes = new Uint8Array(0);
 
 export interface UserBookParts {
-  readonly node: Pick<NodeApi, 'changeVersions' | 'onNotes'>;
+  readonly node: Pick<NodeApi, 'changeVersions' | 'onNotes' | 'monotonic'>;
   readonly table: KnownCommands;
-  readonly facts: Pick<ServerFacts, 'sha256' | 'passwordDigest' | 'sessions'>;
+  readonly facts: Pick<ServerFacts, 'sha256' | 'passwordDigest' | 'sessions' | 'poll'>;
 }
 
 export class UserBook {
@@ -46,9 +47,15 @@ export class UserBook {
   readonly #notes: Map<ByteString, Uint8Array> = new Map();
   /** Whoever says no name. */
   readonly default: Account;
+  /** Every check of a password that a client sent goes through it. */
+  readonly throttle: LoginThrottle;
 
   constructor(parts: UserBookParts) {
     this.#parts = parts;
+    this.throttle = new LoginThrottle({
+      now: () => parts.node.monotonic(),
+      poll: (check) => parts.facts.poll(check),
+    });
     this.default = new Account(DEFAULT_USER, [this.#defaultRules()]);
     this.#accounts.set(DEFAULT_USER, this.default);
     parts.node.onNotes((notes) => this.#use(notes));
@@ -71,6 +78,11 @@ export class UserBook {
   authenticate(name: ByteString, password: Uint8Array): Account | undefined {
     const account = this.find(name);
     return account?.accepts(password) === true ? account : undefined;
+  }
+
+  /** The digest of names and passwords for a `LoginAttempt`. */
+  digestOf(credentials: readonly Uint8Array[]): string {
+    return this.#parts.facts.sha256(packWords(credentials));
   }
 
   // What other nodes say, or this one.

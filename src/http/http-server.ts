@@ -42,6 +42,7 @@ import { BrokenInput } from './broken-input.ts';
 import { withCertificates } from './certificate.ts';
 import { withClientLimits } from './client-limits.ts';
 import { readinessOf } from './health.ts';
+import { withoutKeyNames } from './key-names.ts';
 import { KEEP_ALIVE_MS_DEFAULT } from './limits.ts';
 import { Metrics, type MetricsSources } from './metrics.ts';
 import { addPage, siteHeaders } from './page/page.ts';
@@ -152,12 +153,14 @@ export class HttpServer {
   readonly #metrics: Metrics;
   readonly #app: FastifyInstance;
   readonly #broken: BrokenInput;
+  readonly #reception: Reception;
 
   constructor(options: HttpServerOptions, sources: HttpSources, log: Log) {
     this.#options = options;
     this.#sources = sources;
     this.#log = log;
     this.#metrics = new Metrics(sources);
+    this.#reception = new Reception(sources.node, options.commands);
     const arrivalMsMax = options.arrivalMsMax ?? arrivalMsMaxDefault;
     this.#broken = new BrokenInput({ headerBytesMax, arrivalMsMax });
     this.#app = Fastify({
@@ -243,13 +246,13 @@ export class HttpServer {
 
   /** The checks of every route, and the data API behind them. */
   #addGuard(): void {
-    const { api = true, hosts = [], origins = [], commands, limits, tlsRequired = false } = this.#options;
+    const { api = true, hosts = [], origins = [], limits, tlsRequired = false } = this.#options;
     const { node, version } = this.#sources;
     const names = [this.#options.host ?? 'localhost', ...hosts];
     // Members come and go: each is called by the host that it is known by.
     const memberHosts = (): readonly string[] => node.members().map(({ host }) => host);
     const guard = new Guard({ hosts: names, memberHosts, origins });
-    const reception = new Reception(node, commands);
+    const reception = this.#reception;
     const { peerAddress } = this.#options;
     const plainText = { tlsRequired, peerAddress, needsLogin: () => reception.isGuarded };
     this.#app.addHook('onRequest', async (request, reply) => {
@@ -267,7 +270,7 @@ export class HttpServer {
         if (isPreflight(request)) return answerPreflight(request, reply);
       }
       // It costs the whole cluster work. What only shows figures asks for no password; `/v1` asks by itself.
-      if (url === '/repair') reception.admit(request).askToRepair();
+      if (url === '/repair') (await reception.admit(request)).askToRepair();
     });
     addDataApi(this.#app, {
       node,
@@ -315,14 +318,22 @@ export class HttpServer {
         replyP95Ms: Math.round(member.replyP95Ms * 1000) / 1000,
       })),
     }));
-    app.get('/status', { schema: { response: { 200: STATUS_SCHEMA } } }, () => ({
-      ...withCertificates(withClientLimits(node.status(), this.#sources.door.statistics), this.#sources),
-      version,
-      fault: this.#sources.fault() ?? '',
-    }));
+    app.get('/status', { schema: { response: { 200: STATUS_SCHEMA } } }, async (request, reply) => {
+      const isAdministrator = await this.#reception.isAdministrator(request);
+      const status = withCertificates(
+        withClientLimits(node.status(), this.#sources.door.statistics),
+        this.#sources,
+      );
+      reply.header('cache-control', 'no-store');
+      return {
+        ...(isAdministrator ? status : withoutKeyNames(status)),
+        version,
+        fault: this.#sources.fault() ?? '',
+      };
+    });
     addRepair(app, node);
     const { look, treat } = this.#sources;
-    if (look !== undefined) addPage(app, look, treat);
+    if (look !== undefined) addPage(app, look, this.#reception, treat);
     app.setNotFoundHandler({}, (request, reply) =>
       sendProblem(notThere(methods, request), request, reply, this.#log),
     );

@@ -12,6 +12,7 @@ import type { DescentStatus } from '../node/api/status.ts';
 import type { CallTls } from './call-tls.ts';
 import { httpCall, wholeText } from './http-call.ts';
 import { lookAtCluster } from './status-fetch.ts';
+import { withKeyNames } from './status-login.ts';
 import { type ClusterView, clusterView, type NodeView } from './status-view.ts';
 
 /** A node: what the view says of it, without its whole answer. */
@@ -64,20 +65,21 @@ export function makeLook({ self, tls }: PageLookOptions): Look {
   const lockedFor = (authorization: string | undefined): { locked?: Locked } =>
     refused === undefined || refused.authorization !== authorization ? {} : { locked: refused.locked };
 
-  /** What clients do at a node; undefined if it does not say. */
-  const activityOf = async (
-    address: string,
+  /** Asks a node with the visitor's login; undefined if it does not answer. */
+  const askAs = async <T>(
     authorization: string | undefined,
-  ): Promise<ActivityAnswer | undefined> => {
+    address: string,
+    path: string,
+  ): Promise<T | undefined> => {
     if (lockedFor(authorization).locked !== undefined) return undefined;
     try {
       const headers = authorization === undefined ? {} : { authorization };
-      const response = await httpCall(address, '/v1/activity', { timeoutMs, headers, login: { tls } });
+      const response = await httpCall(address, path, { timeoutMs, headers, login: { tls } });
       const text = await wholeText(response);
       const locked = lockedBy.get(response.status);
       if (locked !== undefined) refused = { authorization, at: performance.now(), locked };
       // A node of an older version has no such page.
-      return response.status === 200 ? (JSON.parse(text) as ActivityAnswer) : undefined;
+      return response.status === 200 ? (JSON.parse(text) as T) : undefined;
     } catch {
       return undefined;
     }
@@ -93,11 +95,15 @@ export function makeLook({ self, tls }: PageLookOptions): Look {
         `this node did not answer itself: ${seen.problems.join('; ')}`,
       );
     }
-    const { nodes, ...view } = clusterView(seen);
+    const named =
+      authorization === undefined
+        ? seen
+        : await withKeyNames(seen, ({ address }) => askAs(authorization, address, '/status'));
+    const { nodes, ...view } = clusterView(named);
     const shown = await Promise.all(
       nodes.map(async ({ answer, ...node }): Promise<PageNode> => {
         if (answer === undefined) return node;
-        const activity = await activityOf(node.address, authorization);
+        const activity = await askAs<ActivityAnswer>(authorization, node.address, '/v1/activity');
         return { ...node, own: ownWords(answer), ...(activity === undefined ? {} : { activity }) };
       }),
     );

@@ -6,6 +6,7 @@
  */
 
 import { plural } from '../base/words.ts';
+import { HIDDEN_PREFIX } from '../http/key-names.ts';
 import type { StatusAnswer } from '../http/status.ts';
 import type { MemberStatus, ReasonCode, StatusReason, UpdateFamily, Verdict } from '../node/api/status.ts';
 import { differencesOf } from './policy-view.ts';
@@ -114,9 +115,10 @@ function adviceOf(answers: readonly StatusAnswer[]): string {
   }
   const example = found.get('lock') ?? found.get('counter') ?? found.get('watch');
   if (example === undefined) return '';
+  const argument = example === HIDDEN_PREFIX ? 'PREFIX' : example.replace('…', '');
   const uses = [...found].map(([family, prefix]) => `${commandOfFamily[family]} (${prefix})`);
   return (
-    `Locks and unique numbers need policy PC/EC (npx dure policy set ${example.replace('…', '')} PC/EC); the keys of ` +
+    `Locks and unique numbers need policy PC/EC (npx dure policy set ${argument} PC/EC); the keys of ` +
     `${uses.sort().join(', ')} have another one, under which two clients may both win while nodes fail.`
   );
 }

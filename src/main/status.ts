@@ -5,10 +5,19 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { devDirectory, findSeeds, nobodyWords, type Output, type SeedOptions } from './cluster-seeds.ts';
+import {
+  devDirectory,
+  findSeeds,
+  loginOf,
+  nobodyWords,
+  type Output,
+  type SeedOptions,
+} from './cluster-seeds.ts';
 import { restartCommand } from './dev-words.ts';
 import { EXIT } from './exit-codes.ts';
-import { lookAtCluster } from './status-fetch.ts';
+import { hasCredentials } from './http-call.ts';
+import { type ClusterLook, lookAtCluster } from './status-fetch.ts';
+import { withKeyNames } from './status-login.ts';
 import { renderCluster } from './status-render.ts';
 import { type ClusterView, clusterView } from './status-view.ts';
 
@@ -47,7 +56,7 @@ async function lookOnce(
   out: Output,
   complain: Output,
 ): Promise<number> {
-  const look = await lookAtCluster(seeds, timeoutMs);
+  const look = await lookWithLogin(seeds, options);
   const watched = options.watchSeconds !== undefined;
   const clears = watched && out.isTTY === true && !options.json;
   if (look.nodes.length === 0) {
@@ -65,6 +74,20 @@ async function lookOnce(
     out.write(`${clears ? clearScreen : ''}${time}${text}${watched && !clears ? '\n' : ''}`);
   }
   return options.check && view.verdict !== 'well' ? EXIT.notWell : 0;
+}
+
+async function lookWithLogin(seeds: readonly string[], options: StatusOptions): Promise<ClusterLook> {
+  const login = loginOf(options);
+  const look = await lookAtCluster(seeds, timeoutMs, {
+    tls: typeof login === 'object' ? login.tls : undefined,
+  });
+  if (!hasCredentials(login)) return look;
+  // From the seeds again: a password goes only to addresses that were learned over a connection as safe as its own.
+  let again: Promise<ClusterLook> | undefined;
+  return withKeyNames(look, async ({ id }) => {
+    again ??= lookAtCluster(seeds, timeoutMs, login);
+    return (await again).nodes.find((node) => node.id === id)?.answer;
+  });
 }
 
 /** That a member is to be started again is known to the others; how, if `dure dev` started it, is known here. */

@@ -2,7 +2,7 @@
  * The data API of the HTTP server: its routes below `/v1`, what they have in common, and `/openapi.json`.
  *
  * ```
- * request ─► is it for us, from a site we allow? (guard.ts) ─► too many under way? 503 ─► password? 401
+ * request ─► is it for us, from a site we allow? (guard.ts) ─► password? 401 ─► too many under way? 503
  *         ─► body, within the limit of its route ─► the route ─► an answer, or a problem (problem.ts)
  * ```
  *
@@ -101,8 +101,9 @@ function addRules(scope: FastifyInstance, { reception, limits, log }: DataApiPar
   const counts = { requests: 0, batches: 0 };
   scope.addHook('onRequest', async (request, reply) => {
     reply.header('x-content-type-options', 'nosniff');
+    // First, so that requests waiting for the login throttle do not count against the limit.
+    if (!isOpenRoute(request)) await reception.admit(request);
     countRequest(request, reply, counts, limits);
-    if (!isOpenRoute(request)) reception.admit(request);
     checkQuery(request.originalUrl);
   });
   scope.removeAllContentTypeParsers();

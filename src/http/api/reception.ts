@@ -4,10 +4,13 @@
  * `Bearer` has the password of the default user, `Basic` a name and a password; without a name, or without the header, it is
  * the default user. Where that one needs no password a name that nobody has counts for nothing: proxies send those that they
  * were given themselves.
+ *
+ * Passwords are checked through the login throttle. A connection that repeats the credentials it has logged in with bypasses it.
  */
 
+import type { Socket } from 'node:net';
 import type { FastifyRequest } from 'fastify';
-import { type ByteString, byteString } from '../../base/bytes.ts';
+import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import type { Asker } from '../../commands/command.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { Account, DEFAULT_USER, OWNER } from '../../users/account.ts';
@@ -36,10 +39,15 @@ function credentialsOf(authorization: string): Credentials | undefined {
 const stranger = new Account('');
 stranger.end();
 
+/** Undefined for missing or wrong credentials; `throttled` if they were not checked. */
+type Login = Account | undefined | 'throttled';
+
 export class Reception {
   readonly #node: NodeApi;
   readonly #commands: Commands | undefined;
   readonly #nodes: WeakMap<FastifyRequest, UserNode> = new WeakMap();
+  /** The `Authorization` header with which each connection logged in last. */
+  readonly #accepted: WeakMap<Socket, string> = new WeakMap();
   /** The last change of members that was begun by a request to this node. */
   lastChange: { readonly id: number; readonly asker: Asker } | undefined = undefined;
 
@@ -59,11 +67,34 @@ export class Reception {
     return this.#commands?.users.default.isOpen === false;
   }
 
-  /** Lets a request in. @throws Problem `unauthorized` */
-  admit(request: FastifyRequest): UserNode {
-    const node = this.#nodeOf(request, this.#accountOf(request));
+  /** Lets a request in, which may take seconds after failed logins from its address. @throws Problem `unauthorized`, `overloaded` */
+  async admit(request: FastifyRequest): Promise<UserNode> {
+    const account = await this.#accountOf(request, 'submit');
+    if (account === 'throttled') {
+      const words =
+        'too many failed logins from this address; the password was not checked and nothing was done';
+      throw new Problem('overloaded', words, 'fail');
+    }
+    if (account === undefined) {
+      const words =
+        'send the password of the cluster as Authorization: Bearer, or that of a user as Basic; nothing was done';
+      throw new Problem('unauthorized', words, 'none', { 'www-authenticate': 'Bearer realm="dure"' });
+    }
+    const node = this.#nodeOf(request, account);
     this.#nodes.set(request, node);
     return node;
+  }
+
+  /** For a route that needs no login: whether the caller is an administrator. It never waits, since callers take delay for a fault. */
+  async isAdministrator(request: FastifyRequest): Promise<boolean> {
+    const account = await this.#accountOf(request, 'tryNow');
+    return account instanceof Account && this.#nodeOf(request, account).isAdministrator;
+  }
+
+  /** Whether the request has credentials, and they are wrong or could not be checked. */
+  async isRefused(request: FastifyRequest): Promise<boolean> {
+    if (request.headers.authorization === undefined) return false;
+    return !((await this.#accountOf(request, 'submit')) instanceof Account);
   }
 
   /** The node as the user of a request may use it. */
@@ -76,21 +107,44 @@ export class Reception {
     return new UserNode(this.#node, { account, address }, this.#commands);
   }
 
-  #accountOf({ headers, socket }: FastifyRequest): Account {
+  /** @param how whether the attempt may wait for the throttle */
+  #accountOf({ headers, socket }: FastifyRequest, how: 'submit' | 'tryNow'): Login | Promise<Login> {
     if (this.#commands === undefined) return OWNER;
-    const { users, scripts } = this.#commands;
-    const credentials = credentialsOf(headers.authorization ?? '');
+    const { users } = this.#commands;
+    const { authorization = '' } = headers;
+    const credentials = credentialsOf(authorization);
     const isNamed = credentials !== undefined && users.find(credentials.name) !== undefined;
     if (!isNamed && users.default.isOpen) return users.default;
-    const account = credentials && users.authenticate(credentials.name, credentials.password);
-    if (account !== undefined) return account;
-    if (credentials !== undefined) {
-      const client = `addr=${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`;
-      const denial = { reason: 'auth', object: 'AUTH', context: 'toplevel' } as const;
-      scripts.denials.note({ ...denial, user: credentials.name, client }, this.#node.wall());
+    if (credentials === undefined) return undefined;
+    if (this.#accepted.get(socket) === authorization)
+      return this.#authenticate(socket, authorization, credentials);
+    return new Promise((resolve) => {
+      const isTaken = users.throttle[how]({
+        host: socket.remoteAddress ?? '',
+        digest: () => users.digestOf([bytesOf(credentials.name), credentials.password]),
+        check: (failed) => {
+          const login = socket.destroyed
+            ? 'throttled'
+            : this.#authenticate(socket, authorization, credentials);
+          if (login === undefined) failed();
+          resolve(login);
+        },
+      });
+      if (!isTaken) resolve('throttled');
+    });
+  }
+
+  #authenticate(socket: Socket, authorization: string, { name, password }: Credentials): Account | undefined {
+    const { users, scripts } = this.#commands!;
+    const account = users.authenticate(name, password);
+    if (account !== undefined) {
+      this.#accepted.set(socket, authorization);
+      return account;
     }
-    const words =
-      'send the password of the cluster as Authorization: Bearer, or that of a user as Basic; nothing was done';
-    throw new Problem('unauthorized', words, 'none', { 'www-authenticate': 'Bearer realm="dure"' });
+    if (this.#accepted.get(socket) === authorization) this.#accepted.delete(socket);
+    const client = `addr=${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`;
+    const denial = { reason: 'auth', object: 'AUTH', context: 'toplevel' } as const;
+    scripts.denials.note({ ...denial, user: name, client }, this.#node.wall());
+    return undefined;
   }
 }

@@ -52,6 +52,7 @@ const commandOfUpdate: ReadonlyMap<string, string> = new Map([
 
 /** For work on the cluster itself Redis has no command that fits: these are refused there, and given to administrators. */
 const commandOfMembers = ['cluster', 'meet', 'address', 'port'];
+const commandOfPolicies = ['dure.policy', 'list'];
 const commandOfDrain = ['shutdown'];
 
 /** Hears the code of an error, or undefined when it is done. */
@@ -256,8 +257,15 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
 
   // The cluster.
 
+  /** Whether they may list the policies, which name key prefixes. Unlike `policies`, it logs no denial. */
+  get isAdministrator(): boolean {
+    const { rights } = this.#visitor.account;
+    if (rights === undefined) return true;
+    return firstDenial(rights, askedBy(this.#commands!.table, commandOfPolicies.map(bytesOf))) === undefined;
+  }
+
   policies(): readonly PolicyEntry[] {
-    this.#ask('dure.policy', 'list');
+    this.#ask(...commandOfPolicies);
     return this.#node.policies();
   }
 

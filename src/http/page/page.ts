@@ -11,6 +11,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { notThere } from '../api/data-api.ts';
 import { Problem } from '../api/problem.ts';
+import type { Reception } from '../api/reception.ts';
 import { CODE_ENDING, LIBRARIES, pageFile } from './files.ts';
 import type { Treat } from './treatment.ts';
 
@@ -56,6 +57,7 @@ const security: Readonly<Record<string, string>> = {
 export function addPage(
   app: FastifyInstance,
   look: (authorization: string | undefined) => Promise<object>,
+  reception: Reception,
   treat?: Treat,
 ): void {
   app.get('/', (request, reply) => {
@@ -67,11 +69,13 @@ export function addPage(
       .type('text/html; charset=utf-8')
       .send(html);
   });
-  app.get('/app/look', async ({ headers }, reply) =>
-    reply
-      .header('cache-control', 'no-store')
-      .send({ ...(await look(headers.authorization)), mayBreak: treat?.isPossible === true }),
-  );
+  app.get('/app/look', async (request, reply) => {
+    // A wrong password is not passed on: the other nodes would count it against this node's address, not the caller's.
+    const seen = (await reception.isRefused(request))
+      ? { ...(await look(undefined)), locked: 'unauthorized' }
+      : await look(request.headers.authorization);
+    return reply.header('cache-control', 'no-store').send({ ...seen, mayBreak: treat?.isPossible === true });
+  });
   app.get('/app/*', sendFile);
 }
 

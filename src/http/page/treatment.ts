@@ -46,7 +46,7 @@ const BODY: z.ZodType<{ id: string; treatment: TreatmentWord }> = z.discriminate
 export function addTreatment(app: FastifyInstance, node: NodeApi, reception: Reception, treat: Treat): void {
   app.post('/app/nodes', async (request, reply) => {
     if (!treat.isPossible) throw notThere(new Map(), request);
-    const user = reception.admit(request);
+    const user = await reception.admit(request);
     const { id, treatment } = checked(BODY, request.body, 'body');
     user.askToTreat(treatment, id);
     if (treatment !== 'add' && !node.members().some((member) => member.id === id)) {
@@ -60,7 +60,7 @@ export function addTreatment(app: FastifyInstance, node: NodeApi, reception: Rec
     const { id, route } = request.params;
     const member = node.members().find((each) => each.id === id);
     if (!treat.isPossible || member === undefined || !askable.has(route)) throw notThere(new Map(), request);
-    reception.admit(request);
+    await reception.admit(request);
     const { search } = new URL(request.url, 'http://node');
     const { authorization } = request.headers;
     const { status, text } = await treat.ask(member, `/v1/${route}${search}`, request.body, authorization);
