@@ -26,7 +26,9 @@ export class Load {
 
   async addClient({ client }: Modules, name: string, nodes: readonly string[]): Promise<void> {
     const codec = client.textCodec;
-    const made = await client.connect({ nodes, codec, clientName: name, deadlineMs: 30_000 });
+    // A node that a busy machine stalls for seconds is not dead.
+    const patience = { deadlineMs: 30_000, silenceMsMax: 30_000 };
+    const made = await client.connect({ nodes, codec, clientName: name, ...patience });
     this.#clients.push(made);
     this.#work(async (i) => {
       const [key, value] = [`${name}:${i % keysEach}`, `${name} ${i}`];

@@ -1,5 +1,5 @@
 /**
- * Simulated clusters of the release that become present ones, one node after the other, while clients and faults do their worst. All
+ * Simulated clusters of each release that become present ones, one node after the other, while clients and faults do their worst. All
  * promises of the simulation hold, and no node of the release is sent what it takes for damage.
  */
 
@@ -19,50 +19,54 @@ import type { PolicyTable } from '../../src/coordinator/policy.ts';
 import type { place } from '../../src/ring/placement.ts';
 import { Table } from '../../src/ring/table.ts';
 import { PROTOCOL_VERSION } from '../../src/wire/frame.ts';
-import { FIRST_RELEASE, installReleased } from './package.ts';
+import { FIRST_RELEASE, installReleased, RELEASES, type Release } from './package.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dure-simulated-release-'));
 after(() => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }));
-const { root } = installReleased(FIRST_RELEASE, directory);
 
-interface Released {
+interface Released extends Release {
   readonly Node: new (...given: Parameters<NodeFactory>) => SimulatedNode;
   readonly PolicyTable: typeof PolicyTable;
   readonly place: typeof place;
   readonly Table: typeof Table;
 }
 
-/** Both tell errors of the simulated ports by their class, so it has to be one. */
-writeFileSync(
-  join(root, 'dist/src/base/errors.js'),
-  `export * from '${new URL('../../src/base/errors.ts', import.meta.url).href}';\n`,
-);
-const parts = ['node/node', 'coordinator/policy', 'ring/placement', 'ring/table'].map(
-  (name) => import(pathToFileURL(join(root, `dist/src/${name}.js`)).href) as Promise<Partial<Released>>,
-);
-const released = Object.assign({}, ...(await Promise.all(parts))) as Released;
+async function load(release: Release): Promise<Released> {
+  const { root } = installReleased(release, join(directory, release.commit));
+  // Both tell errors of the simulated ports by their class, so it has to be one.
+  writeFileSync(
+    join(root, 'dist/src/base/errors.js'),
+    `export * from '${new URL('../../src/base/errors.ts', import.meta.url).href}';\n`,
+  );
+  const parts = ['node/node', 'coordinator/policy', 'ring/placement', 'ring/table'].map(
+    (name) => import(pathToFileURL(join(root, `dist/src/${name}.js`)).href) as Promise<Partial<Released>>,
+  );
+  const released = Object.assign({}, release, ...(await Promise.all(parts))) as Released;
+  if (release !== FIRST_RELEASE) return released;
 
-/** Hashes of tables never leave a node, and are made otherwise now; the simulation compares them. */
-Object.defineProperty(released.Table.prototype, 'hash', {
-  get(this: Table): number {
-    const { epoch, partitionCount, replicaCount, members } = this;
-    const indices = Array.from({ length: partitionCount }, (_, at) => [...this.replicaIndices(at)]);
-    const lists = Uint16Array.from(indices.flat());
-    return new Table({ epoch, partitionCount, replicaCount, members, lists }).hash;
-  },
-});
-
-const releasedVersion = 5;
+  // Hashes of tables never leave a node, and are made otherwise now; the simulation compares them.
+  Object.defineProperty(released.Table.prototype, 'hash', {
+    get(this: Table): number {
+      const { epoch, partitionCount, replicaCount, members } = this;
+      const indices = Array.from({ length: partitionCount }, (_, at) => [...this.replicaIndices(at)]);
+      const lists = Uint16Array.from(indices.flat());
+      return new Table({ epoch, partitionCount, replicaCount, members, lists }).hash;
+    },
+  });
+  return released;
+}
 
 /** Nodes are of the release when they first start, and each is stopped once to be started as a present one. */
 class Upgrade implements Guest {
+  readonly #released: Released;
   readonly #plan: Plan;
   readonly #isReleased: Map<string, boolean>;
   /** Milliseconds, by machine. */
   readonly #times: readonly number[];
   #now = (): number => 0;
 
-  constructor(plan: Plan) {
+  constructor(released: Released, plan: Plan) {
+    this.#released = released;
     this.#plan = plan;
     const prng = new Prng(plan.seed ^ 0xbeef);
     const lastMs = Math.max(...plan.ops.map(({ atMs }) => atMs));
@@ -91,13 +95,20 @@ class Upgrade implements Guest {
   }
 
   readonly nodes: NodeFactory = (options, ports) => {
+    const released = this.#released;
     const { n, nodes, r, w, strict, siblings } = this.#plan;
     const isReleased = this.#now() < this.#times[simMembers(nodes).findIndex(({ id }) => id === options.id)]!;
     this.#isReleased.set(options.id, isReleased);
     if (!isReleased) {
       const node = NODE_FACTORY(options, ports);
       const up = node.peerUp.bind(node);
-      node.peerUp = (peer) => up(peer, this.#isReleased.get(peer) ? releasedVersion : PROTOCOL_VERSION);
+      node.peerUp = (peer) => up(peer, this.#isReleased.get(peer) ? released.protocol : PROTOCOL_VERSION);
+      return node;
+    }
+    if (released.commit !== FIRST_RELEASE.commit) {
+      const node = new released.Node(options, ports);
+      const up = node.peerUp.bind(node);
+      node.peerUp = (peer) => up(peer, released.protocol);
       return node;
     }
     const policy = { r, w, strict, ...(siblings === undefined ? {} : { conflicts: 'siblings' as const }) };
@@ -110,7 +121,7 @@ class Upgrade implements Guest {
     };
     const node = new released.Node(given, ports);
     const up = node.peerUp.bind(node);
-    node.peerUp = (peer) => up(peer, releasedVersion);
+    node.peerUp = (peer) => up(peer, released.protocol);
     node.readCollection = (_key, _options, done) =>
       done(new CodedError('unsupported', 'none', 'the release has no collections'), undefined);
     // Simulated clients use the present dispatcher, which calls these too.
@@ -139,10 +150,11 @@ function biasOf(seed: number): PlanBias {
   };
 }
 
-it('simulated clusters are upgraded under faults, and keep what they promise', () => {
+async function upgradeSeeds(release: Release): Promise<void> {
+  const released = await load(release);
   for (let seed = 1; seed <= 25; seed++) {
     const plan = drawPlan(seed, biasOf(seed));
-    const guest = new Upgrade(plan);
+    const guest = new Upgrade(released, plan);
     const damaged: string[] = [];
     const sink = (line: string): void => {
       if (line.includes('frame-damaged')) damaged.push(line);
@@ -152,4 +164,8 @@ it('simulated clusters are upgraded under faults, and keep what they promise', (
     const broken = findings.filter(({ oracle }) => oracle !== 'calm');
     assert.deepEqual([broken, damaged], [[], []], `seed ${seed}`);
   }
-});
+}
+
+for (const release of RELEASES)
+  it(`simulated clusters of ${release.commit} are upgraded under faults, and keep what they promise`, () =>
+    upgradeSeeds(release));
