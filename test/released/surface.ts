@@ -68,6 +68,9 @@ function takes(now: number, then: number): boolean {
   return now < 0 ? -now <= Math.abs(then) : now === then;
 }
 
+/** Flags that the releases reported wrongly. Redis 7.2 allows WAIT in scripts; no program can depend on its refusal. */
+const correctedFlags: Readonly<Record<string, readonly string[]>> = { wait: ['noscript'] };
+
 /** What clients that go by COMMAND, or were written for the release, would find otherwise. */
 export function commandsLost(released: LiveSurface['commands'], present: LiveSurface['commands']): string[] {
   const lost: string[] = [];
@@ -76,7 +79,8 @@ export function commandsLost(released: LiveSurface['commands'], present: LiveSur
     if (now === undefined) lost.push(`${name} is gone`);
     else {
       if (!takes(now.arity, arity)) lost.push(`${name} had arity ${arity}, and has ${now.arity}`);
-      for (const flag of missing(flags, now.flags)) lost.push(`${name} is not marked ${flag} any more`);
+      for (const flag of missing(flags, [...now.flags, ...(correctedFlags[name] ?? [])]))
+        lost.push(`${name} is not marked ${flag} any more`);
       if (now.keys.join() !== keys.join())
         lost.push(`${name} had its keys at ${keys}, and has them at ${now.keys}`);
     }
