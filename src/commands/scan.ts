@@ -195,7 +195,10 @@ function slotArgument(call: Call): number {
 function countkeysinslot(call: Call): void {
   const slot = slotArgument(call);
   if (slot < 0 || slot >= SLOT_COUNT) refuse(errorSlot);
-  call.node.count(slot, slot + 1, call.requestOptions, countReply(call));
+  const { database } = call.session;
+  if (database === 0) call.node.count(slot, slot + 1, call.requestOptions, countReply(call));
+  else if (slot === databaseSlot(database)) dbsize(call);
+  else call.reply(0);
 }
 
 function getkeysinslot(call: Call): void {
@@ -210,8 +213,9 @@ function getkeysinslot(call: Call): void {
     (page) => {
       let past = false;
       for (const { key } of page.entries) {
-        const isShown = slotOf(key) === slot && call.session.account.showsKey(key);
-        if (isShown && found.length < limit) found.push(bytesOf(key));
+        const name = keyInDatabase(key);
+        const isShown = slotOf(key) === slot && call.session.account.showsKey(name);
+        if (isShown && found.length < limit) found.push(bytesOf(name));
         if (slotOf(key) > slot) past = true;
       }
       return past || found.length >= limit || page.cursor >= (slot + 1) * placesPerSlot;

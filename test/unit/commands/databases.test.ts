@@ -19,6 +19,17 @@ function plays(script: string, node = new FakeNode()) {
 const reserved = /^-ERR keys that begin with the byte 0xff and the name of a database/;
 
 describe('a database', () => {
+  it('is what CLUSTER COUNTKEYSINSLOT and GETKEYSINSLOT look into', () => {
+    plays(`
+      set other 0 → +OK|
+      select 3 → +OK|
+      set a 3 → +OK|
+      cluster countkeysinslot ${slotOf('other')} → :0|
+      cluster countkeysinslot ${databaseSlot(3)} → :1|
+      cluster getkeysinslot ${databaseSlot(3)} 10 → *1|$1|a|
+    `);
+  });
+
   it('has keys of its own', () => {
     plays(`
       set a 0 → +OK|
