@@ -148,6 +148,11 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: Writes at {{ $labels.instance }} wait for the disk, which cannot keep up
+      - alert: DureCertificateExpires
+        expr: dure_certificate_warning_timestamp_seconds < time() or dure_peer_certificate_warning_timestamp_seconds < time()
+        labels: { severity: ticket }
+        annotations:
+          summary: "A certificate of {{ $labels.instance }}, or its authority, expires soon or has expired: dure status names it"
       - alert: DureNotWell
         expr: max by (cluster, namespace, job) (dure_verdict) > 0
         for: 15m
