@@ -8,6 +8,7 @@ import type { ByteString } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import { murmur3 } from '../../src/base/murmur3.ts';
 import { Hlc } from '../../src/causality/hlc.ts';
+import { TimestampOffset } from '../../src/causality/timestamp-offset.ts';
 import { replacedNote, versionsOf } from '../../src/coordinator/joined-note.ts';
 import { POLICY_PRESETS, type Policy } from '../../src/coordinator/policy.ts';
 import {
@@ -351,7 +352,7 @@ export class FakeNode implements NodeApi {
       n: 1,
       replica: { flushes: { of: () => STAMP_NONE }, held: () => undefined, isFlushed: () => false },
       siblings: { watch: { read: () => {} } },
-      identity: { hlc: this.#hlc, actor: this.actor },
+      identity: { hlc: this.#hlc, actor: this.actor, offset: new TimestampOffset() },
       collections: {
         mayPart: () => true,
         take: ({ rowKey, versions }: KeyState) => {
@@ -359,7 +360,7 @@ export class FakeNode implements NodeApi {
           return openFrom(collection, versions, rowKey, this.parts, this.now);
         },
       },
-      links: { all: () => [].values() },
+      links: { all: () => [].values(), isClockDoubted: () => false },
       tally: {},
       now: () => this.now,
       wall: () => this.now,
