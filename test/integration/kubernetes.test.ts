@@ -3,18 +3,21 @@
  * processes with the commands, files and hooks of its manifest (`test/support/fake-kubelet.ts`), and the API server is
  * a fake one that knows the size of the StatefulSet. Founders found, a load brings a pod that joins, without it that
  * pod leaves; and pods taken away by hand, two at once, leave by their preStop hooks. Volumes outlive their pods.
+ * Joining and leaving also work with a password, TLS between nodes, and required mutual TLS for clients.
  */
 
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import type { V1Deployment, V1PodSpec } from '@kubernetes/client-node';
 import type { TopologyAnswer } from '../../src/http/api/topology-json.ts';
 import { httpCall, wholeText } from '../../src/main/http-call.ts';
-import { FakeKubelet, type PodSet } from '../support/fake-kubelet.ts';
+import { FakeKubelet, type PodSet, provide, type Secrets } from '../support/fake-kubelet.ts';
 import { FakeKubernetes } from '../support/fake-kubernetes.ts';
-import { renderChart } from '../support/helm.ts';
+import { renderChart, type Values } from '../support/helm.ts';
 import { OpenLoop } from '../support/open-loop.ts';
 import { freePortBase } from '../support/ports.ts';
 import { DURE, Started } from '../support/process.ts';
@@ -25,7 +28,12 @@ const namespace = 'data';
 const target = 40;
 const patienceMs = 60_000;
 
-function render(base: number): PodSet & { readonly args: readonly string[]; readonly settings: string } {
+interface Rendered extends PodSet {
+  readonly autoscaler: V1PodSpec;
+  readonly settings: string;
+}
+
+function render(base: number, more: Values = {}, secrets: Secrets = {}): Rendered {
   const ports = { resp: base, peer: base + 1000, http: base + 2000 };
   const settings = {
     nodesMin: 3,
@@ -38,18 +46,17 @@ function render(base: number): PodSet & { readonly args: readonly string[]; read
     intervalMs: 500,
   };
   const values = { ports, autoscaler: { enabled: true, settings }, stop: { drainGrace: '0s' } };
-  const manifests = renderChart(values);
+  const manifests = renderChart({ ...values, ...more });
   const find = (kind: string, name: string): unknown =>
     manifests.find((each) => each.kind === kind && each.metadata.name === name);
-  const deployment = find('Deployment', 'shop-autoscaler') as {
-    spec: { template: { spec: { containers: [{ args: string[] }] } } };
-  };
+  const deployment = find('Deployment', 'shop-autoscaler') as V1Deployment;
   const ofAutoscaler = find('ConfigMap', 'shop-autoscaler') as PodSet['configMap'];
   return {
     statefulSet: find('StatefulSet', 'shop') as PodSet['statefulSet'],
     configMap: find('ConfigMap', 'shop') as PodSet['configMap'],
     namespace,
-    args: deployment.spec.template.spec.containers[0].args,
+    secrets,
+    autoscaler: deployment.spec!.template.spec!,
     settings: ofAutoscaler.data['settings.yaml']!,
   };
 }
@@ -72,6 +79,41 @@ async function isReady(ordinal: number, port: number): Promise<boolean> {
   return answer.status === 200;
 }
 
+function startAutoscaler({ autoscaler, settings, secrets }: Rendered, folder: string): Started {
+  const translate = (text: string): string =>
+    text
+      .replace('shop.data.svc', FakeKubelet.addressOf(0))
+      .replace('/etc/dure', join(folder, 'etc'))
+      .replace('*:9371', '127.0.0.1:0');
+  mkdirSync(join(folder, 'etc'));
+  writeFileSync(join(folder, 'etc', 'settings.yaml'), settings);
+  const env = { ...provide(autoscaler, secrets, translate), KUBECONFIG: join(folder, 'kubeconfig') };
+  return new Started([...DURE, ...autoscaler.containers[0]!.args!.map(translate)], { env });
+}
+
+/** A password, and secrets in the layout of cert-manager, which writes EC keys in SEC 1 form. */
+function makeSecrets(folder: string): Secrets {
+  const openssl = (words: string): void =>
+    void execFileSync('openssl', words.split(' '), { cwd: folder, stdio: 'pipe' });
+  const read = (file: string): string => readFileSync(join(folder, file), 'utf8');
+  const issue = (name: string, flags = ''): Record<string, string> => {
+    openssl(`ecparam -name prime256v1 -genkey -noout -out ${name}.key`);
+    openssl(`req -x509 -days 365 -subj /CN=${name} -key ${name}.key -out ${name}.crt ${flags}`.trim());
+    return { 'tls.crt': read(`${name}.crt`), 'tls.key': read(`${name}.key`) };
+  };
+  const names = [0, 1, 2, 3].map((ordinal) => `IP:${FakeKubelet.addressOf(ordinal)}`).join(',');
+  const authority = issue('ca');
+  const signed = issue(
+    'nodes',
+    `-CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE -addext subjectAltName=${names}`,
+  );
+  return {
+    login: { password: 'secret' },
+    peers: issue('peers'),
+    tls: { ...signed, 'ca.crt': authority['tls.crt']! },
+  };
+}
+
 const three = 'steady: shop-0 shop-1 shop-2';
 const four = `${three} shop-3`;
 const five = `${four} shop-4`;
@@ -85,8 +127,6 @@ test('pods of the chart found, join and leave, by load and by hand', {
   const rendered = render(base);
   const server = await FakeKubernetes.start(3, namespace, 'shop');
   writeFileSync(join(folder, 'kubeconfig'), server.config.exportConfig());
-  mkdirSync(join(folder, 'etc'));
-  writeFileSync(join(folder, 'etc', 'settings.yaml'), rendered.settings);
   const kubelet = new FakeKubelet(rendered, server, folder);
   let autoscaler: Started | undefined;
   let load: OpenLoop | undefined;
@@ -105,13 +145,7 @@ test('pods of the chart found, join and leave, by load and by hand', {
       patienceMs,
     );
     await reach(three, 3);
-    const words = rendered.args.map((word) =>
-      word
-        .replace('shop.data.svc', FakeKubelet.addressOf(0))
-        .replace('/etc/dure', join(folder, 'etc'))
-        .replace('*:9371', '127.0.0.1:0'),
-    );
-    autoscaler = new Started([...DURE, ...words], { env: { KUBECONFIG: join(folder, 'kubeconfig') } });
+    autoscaler = startAutoscaler(rendered, folder);
     load = new OpenLoop([base], FakeKubelet.addressOf(0));
     load.rate = 3 * target * 1.4;
     await reach(four, 4);
@@ -137,6 +171,46 @@ test('pods of the chart found, join and leave, by load and by hand', {
     assert.equal(await load.lost(), 0);
   } finally {
     load?.close();
+    await autoscaler?.end('SIGTERM');
+    await kubelet.close();
+    await server.close();
+    rmSync(folder, { recursive: true, force: true, maxRetries: 3 });
+  }
+});
+
+test('pods join and leave with a password and TLS everywhere', { skip: skipWithout('helm') }, async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'dure-kubernetes-'));
+  const base = await freePortBase(1);
+  const values = {
+    password: { secretName: 'login' },
+    peers: { secretName: 'peers', secretKeys: { certificate: 'tls.crt', key: 'tls.key' } },
+    tls: { secretName: 'tls' },
+    config: { tls: { required: true, clientAuthorityFile: '/etc/dure-tls/ca.crt' } },
+  };
+  const rendered = render(base, values, makeSecrets(folder));
+  const server = await FakeKubernetes.start(4, namespace, 'shop');
+  writeFileSync(join(folder, 'kubeconfig'), server.config.exportConfig());
+  const kubelet = new FakeKubelet(rendered, server, folder);
+  let autoscaler: Started | undefined;
+  const reach = (wanted: string, replicas: number): Promise<void> =>
+    until(
+      async () => (await membersAt(base + 2000)) === wanted && kubelet.pods.length === replicas,
+      () =>
+        `${wanted}: ${kubelet.events.join(', ')}\n${autoscaler?.stdout}\n${kubelet.pod(3).output.slice(-2000)}`,
+      2 * patienceMs,
+    );
+  try {
+    await reach(four, 4);
+    // The preStop hook makes the node leave.
+    server.set(3);
+    await reach(three, 3);
+    server.set(4);
+    await reach(four, 4);
+    // Without load the autoscaler makes it leave.
+    autoscaler = startAutoscaler(rendered, folder);
+    await reach(three, 3);
+    assert.equal(server.replicas, 3);
+  } finally {
     await autoscaler?.end('SIGTERM');
     await kubelet.close();
     await server.close();

@@ -1,38 +1,33 @@
 /**
  * A make-believe StatefulSet: runs the pods of a rendered chart as processes, as many as the fake API server says.
  *
- * What the manifest says is done: command, environment, files of the ConfigMap, restarts, the preStop hook, and
+ * What the manifest says is done: command, environment, ConfigMap, secrets, restarts, the preStop hook, and
  * whether the volume goes with a pod that is one too many. A pod has an address of its own on loopback (127.0.1.N) in place
  * of its DNS name, and folders of its own in place of `/etc/dure`, `/data` and `/tmp`.
  */
 
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { V1Container, V1PodSpec } from '@kubernetes/client-node';
 import type { FakeKubernetes } from './fake-kubernetes.ts';
 import type { Manifest } from './helm.ts';
 import { DURE, Started } from './process.ts';
 import { delay } from './wait.ts';
 
-interface Container {
-  readonly command: readonly string[];
-  readonly env: readonly {
-    readonly name: string;
-    readonly value?: string;
-    readonly valueFrom?: { readonly fieldRef?: { readonly fieldPath: string } };
-  }[];
-  readonly lifecycle: { readonly preStop: { readonly exec: { readonly command: readonly string[] } } };
-}
+/** Contents of secrets, by name and key. */
+export type Secrets = Readonly<Record<string, Readonly<Record<string, string>>>>;
 
 export interface PodSet {
   readonly statefulSet: Manifest & {
     readonly spec: {
       readonly serviceName: string;
       readonly persistentVolumeClaimRetentionPolicy: { readonly whenScaled: 'Retain' | 'Delete' };
-      readonly template: { readonly spec: { readonly containers: readonly [Container] } };
+      readonly template: { readonly spec: V1PodSpec };
     };
   };
   readonly configMap: Manifest & { readonly data: Readonly<Record<string, string>> };
   readonly namespace: string;
+  readonly secrets: Secrets;
 }
 
 interface Pod {
@@ -124,19 +119,16 @@ export class FakeKubelet {
       // All pods are on one machine here: each listens at its own address.
       DURE_BIND: FakeKubelet.addressOf(ordinal),
     };
-    for (const { name: variable, value, valueFrom } of this.#container.env) {
-      const field = valueFrom?.fieldRef?.fieldPath;
-      const fields = { 'metadata.name': name, 'status.podIP': FakeKubelet.addressOf(ordinal) };
-      const text = value ?? fields[field as keyof typeof fields] ?? '';
-      env[variable] = translate(text.replaceAll('$(POD_NAME)', name));
-    }
+    const fields = { 'metadata.name': name, 'status.podIP': FakeKubelet.addressOf(ordinal) };
+    const provided = provide(statefulSet.spec.template.spec, this.#set.secrets, translate, fields);
+    Object.assign(env, provided);
     const pod: Pod = { name, folder, env, process: undefined, isEnding: false, exits: [], output: [] };
     this.#pods.set(ordinal, pod);
     this.#keep(this.#supervise(pod));
   }
 
-  get #container(): Container {
-    return this.#set.statefulSet.spec.template.spec.containers[0];
+  get #container(): V1Container {
+    return this.#set.statefulSet.spec.template.spec.containers[0]!;
   }
 
   /** What is written for a pod on a machine of its own, for one that shares this one. */
@@ -162,7 +154,7 @@ export class FakeKubelet {
   async #supervise(pod: Pod): Promise<void> {
     while (!pod.isEnding && !this.#isOver) {
       this.events.push(`start ${pod.name}`);
-      const started = this.#exec(pod, this.#container.command);
+      const started = this.#exec(pod, this.#container.command!);
       pod.process = started;
       const { code, stdout, stderr } = await started.finished(600_000);
       pod.process = undefined;
@@ -177,7 +169,7 @@ export class FakeKubelet {
   async #terminate(ordinal: number, pod: Pod): Promise<void> {
     pod.isEnding = true;
     if (pod.process !== undefined) {
-      const hook = this.#exec(pod, this.#container.lifecycle.preStop.exec.command);
+      const hook = this.#exec(pod, this.#container.lifecycle!.preStop!.exec!.command!);
       // A hook ends with the container that it runs in.
       const ended = pod.process.finished(120_000).then(() => hook.end('SIGKILL'));
       const { code, signal, stdout, stderr } = await hook.finished(120_000);
@@ -197,4 +189,34 @@ export class FakeKubelet {
 
 function outputOf({ output, process }: Pod): string {
   return [...output, ...(process === undefined ? [] : [process.stdout, process.stderr])].join('\n');
+}
+
+/**
+ * Writes the secrets that the container of a pod mounts, and returns its environment.
+ * @param translate maps paths and names in the pod to those on this machine
+ * @param fields values of the downward API, by field path
+ */
+export function provide(
+  { containers, volumes = [] }: V1PodSpec,
+  secrets: Secrets,
+  translate: (text: string) => string,
+  fields: Readonly<Record<string, string>> = {},
+): Record<string, string> {
+  const { env = [], volumeMounts = [] } = containers[0]!;
+  for (const { name, mountPath } of volumeMounts) {
+    const source = volumes.find((volume) => volume.name === name)?.secret;
+    if (source === undefined) continue;
+    const secret = secrets[source.secretName!]!;
+    const folder = translate(mountPath);
+    mkdirSync(folder, { recursive: true });
+    for (const { key, path } of source.items ??
+      Object.keys(secret).map((each) => ({ key: each, path: each })))
+      writeFileSync(join(folder, path), secret[key]!);
+  }
+  const variables = env.map(({ name, value, valueFrom: { secretKeyRef, fieldRef } = {} }) => {
+    if (secretKeyRef !== undefined) return [name, secrets[secretKeyRef.name!]![secretKeyRef.key]];
+    const text = value ?? fields[fieldRef?.fieldPath ?? ''] ?? '';
+    return [name, translate(text.replaceAll('$(POD_NAME)', fields['metadata.name'] ?? ''))];
+  });
+  return Object.fromEntries(variables);
 }
