@@ -131,7 +131,9 @@ describe('Helm against an API server', { skip: skipWithoutApiServer() }, () => {
     await sh(upgrade);
     const { replicas, volumeClaimTemplates } = await statefulSet('kept');
     assert.deepEqual([replicas, volumeClaimTemplates![0]!.spec!.accessModes], [7, ['ReadWriteOncePod']]);
-    await sh(`${upgrade} --set nodes=5`);
+    // Helm 4 uses server-side apply, and kubectl now owns the field.
+    const force = (await sh('helm version --short')).startsWith('v3.') ? '' : '--force-conflicts';
+    await sh(`${upgrade} --set nodes=5 ${force}`);
     assert.equal((await statefulSet('kept')).replicas, 5);
     const refused = await server.shell(`${upgrade} --set 'persistence.accessModes={ReadWriteOnce}'`);
     assert.match(refused.stderr, /persistence\.accessModes cannot be changed/);
