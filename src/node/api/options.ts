@@ -63,6 +63,8 @@ export interface NodeLimits {
   readonly parts?: PartLimits | undefined;
   /** Longer version vectors are pruned; simulations set fewer than the usual ones. */
   readonly vectorEntriesKept?: number | undefined;
+  /** Bytes of rows in one anti-entropy message; simulations set fewer than the usual 256 KiB. */
+  readonly repairMessageBytes?: number | undefined;
 }
 
 export const NODE_LIMITS_DEFAULT: NodeLimits = {

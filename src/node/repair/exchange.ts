@@ -28,7 +28,6 @@ import {
   horizonMark,
   nonsense,
   PARTS_LOG_MAX,
-  ROWS_BYTES_MAX,
   readBucketAnswer,
   readRow,
   versionOf,
@@ -408,7 +407,7 @@ export class Exchange {
       // As it is now: it may be newer than when it was compared. A damaged row is never sent.
       const row = session.local.rowOf(rowKey);
       const size = rowKey.length + (row?.length ?? 0);
-      if (bytes > 0 && bytes + size > ROWS_BYTES_MAX) break;
+      if (bytes > 0 && bytes + size > session.local.messageBytesMax) break;
       taken++;
       if (row === undefined) continue;
       bytes += size;

@@ -46,6 +46,8 @@ export type RepairDone = (error: CodedError | undefined) => void;
 /** The rows of this node. */
 export interface LocalRows {
   readonly partitionCount: number;
+  /** Bytes of rows in one message; a larger row is sent alone. */
+  readonly messageBytesMax: number;
   /** What all of it is paid from. */
   readonly throttle: Throttle;
   /** Monotonic milliseconds. */

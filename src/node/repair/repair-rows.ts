@@ -22,6 +22,7 @@ import { isRowIntact, ROW_HEADER_BYTES, rowStamp } from '../../rows/row.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, observeStamp, timestampNow } from '../shared/context.ts';
 import type { Budget, Throttle } from '../shared/throttle.ts';
+import { ROWS_BYTES_MAX } from './codec.ts';
 import type { LocalRows, Need, PageDone, RepairDone, RowCallback } from './ports.ts';
 import { RowCopier } from './row-copier.ts';
 import { slotsOfNodes } from './tree.ts';
@@ -77,6 +78,7 @@ export interface RepairRowsOptions {
 
 export class RepairRows implements LocalRows {
   readonly partitionCount: number;
+  readonly messageBytesMax: number;
   readonly throttle: Throttle;
   readonly #context: NodeContext;
   readonly #storage: Storage;
@@ -107,6 +109,7 @@ export class RepairRows implements LocalRows {
     this.#forest = options.forest;
     this.#seed = options.seed;
     this.partitionCount = options.context.topology.partitionCount;
+    this.messageBytesMax = options.context.limits.repairMessageBytes ?? ROWS_BYTES_MAX;
     this.throttle = options.context.throttle;
     this.#copier = new RowCopier({
       storage: options.storage,

@@ -44,7 +44,6 @@ import {
   NODES_MAX,
   nonsense,
   PAGE_BYTES_MAX,
-  ROWS_BYTES_MAX,
   readBucketPart,
   readCount,
   readEqualNodeHash,
@@ -373,7 +372,7 @@ export class Responder {
       this.#need(head),
       (leaf, hash, rowKey, row) => {
         if (row === undefined || !wanted.get(leaf)!.has(short.key(short.keyFull(hash)))) return;
-        if (bytes > 0 && bytes + rowKey.length + row.length > ROWS_BYTES_MAX) {
+        if (bytes > 0 && bytes + rowKey.length + row.length > this.#local.messageBytesMax) {
           more = true;
           return;
         }
