@@ -23,7 +23,7 @@ export interface Request {
   observe?(replies: readonly Reply[]): Observation;
 }
 
-/** A renewed session outlives every run, milliseconds. */
+/** A renewed key outlives every run, milliseconds. */
 const renewedMs = 7 * 86_400_000;
 
 /**
@@ -63,6 +63,18 @@ export function requestOf(plan: Plan, op: PlanOp, record: OpRecord, context: str
       );
     }
   }
+}
+
+/**
+ * How many node requests a command may make one after the other, each with its own deadline. A read of a large collection asks
+ * the replicas and then the coordinator. A snapshot whose program fails makes up to four double collects (src/commands/snapshot.ts).
+ */
+export function deadlinesOf({ kind, command, collection }: PlanOp): number {
+  if (kind === 'exists' || command === 'MGET') return 10;
+  // With nothing to add again, a client reads.
+  const readsCollection =
+    collection?.looks === false && (collection.deed === 'read' || collection.deed === 'again');
+  return readsCollection ? 2 : 1;
 }
 
 /** The request whose value this is; 0 for no value, and -1 for one that no request wrote. */
@@ -125,6 +137,8 @@ function twinsRequest({ kind, command }: PlanOp, key: string, value: string): Re
         return { commands: [['MGET', key, twin]], observe: ([pair]) => observePair(pair as Reply[]) };
       if (command === 'MULTI') return { commands: gets, isTransaction: true, observe: observePair };
       return { commands: gets, observe: observeValue };
+    case 'touch':
+      return { commands: [['PEXPIRE', twin, String(renewedMs)]] };
     case 'exists':
       return { commands: [['EXISTS', key, twin]], observe: observeCount };
     case 'write':
@@ -159,7 +173,7 @@ function tokenRequest({ kind, command, to }: PlanOp, first: string, second: stri
   if (kind === 'rename') {
     return {
       commands: [to === 1 ? ['RENAME', second, first] : ['RENAME', first, second]],
-      observe: ([reply]) => ({ seen: to!, reply: reply === 'OK' ? 1 : 0 }),
+      observe: ([reply]) => ({ reply: reply === 'OK' ? 1 : 0 }),
     };
   }
   const observePlaces = (values: readonly Reply[]): Observation => ({

@@ -42,6 +42,9 @@ export const FAULT_KINDS = [
   'corrupt',
   'break',
   'half-open',
+  // Drawn only by `repair-plan.ts`. The node is isolated as soon as it stores a part of a collection; all processes are down.
+  'cut-in-repair',
+  'outage',
 ] as const;
 
 export type FaultKind = (typeof FAULT_KINDS)[number];
@@ -57,7 +60,8 @@ export interface PlanFault {
   /**
    * Strength, by kind: a factor of slowness (`slow`, `disk-slow`), microseconds an input takes
    * (`slow-cpu`), milliseconds of delay, of skew, or since the copy of a restored disk was made; percent of
-   * frames dropped, doubled or reordered; frames to damage, bits to flip, places to damage, starts of a crash loop.
+   * frames dropped, doubled or reordered; frames to damage, bits to flip, places to damage, starts of a crash loop;
+   * milliseconds by which `node` restarts before the others (`outage`).
    */
   readonly amount: number;
 }
@@ -92,8 +96,11 @@ const skewMaxMs = 200;
 /** Kinds of which a run has a few at most. */
 const kindShare = 0.25;
 
+/** Kinds that need a plan built around them. */
+const stagedKinds: ReadonlySet<FaultKind> = new Set(['cut-in-repair', 'outage']);
+
 export function drawFaults(prng: Prng, context: FaultsContext): PlanFault[] {
-  const allowed = FAULT_KINDS.filter((kind) => isAllowed(kind, context));
+  const allowed = FAULT_KINDS.filter((kind) => !stagedKinds.has(kind) && isAllowed(kind, context));
   const kinds = context.kinds ?? allowed.filter(() => prng.chance(kindShare));
   if (kinds.length === 0) return [];
   const forgetful = drawForgetful(prng, context);

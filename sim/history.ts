@@ -92,8 +92,8 @@ export interface OpRecord {
   seen: number;
   /** A command or transaction on two keys of one slot found a state that no atomic write leaves. */
   isTorn: boolean;
-  /** Requests before it in its pipeline, for which it may have to wait. */
-  readonly queuedBehind: number;
+  /** The deadlines that may pass before it is answered: its own, and those of the requests before it in its pipeline. */
+  readonly deadlines: number;
   /** Of `versions`: the ids in all values it was given, upwards. */
   seenAll: readonly number[];
   /** Of a write under policy `siblings`: the ids in the values its context came with. */
@@ -102,7 +102,7 @@ export interface OpRecord {
   readonly plain: boolean;
   /** Of a value with an expiry: wall time, milliseconds; else 0. */
   expireAt: number;
-  /** Of a request on a collection: what it asked for, whose element it was to remove or add again (0: nobody's), and what it was told. */
+  /** Of a request on a collection: what it asked for, whose element it was to remove or add again (0: nobody's), and what it was told. The `target` of a `rename` is its `to`. */
   readonly collection: CollectionRequest | undefined;
   readonly target: number;
   told: Told | undefined;

@@ -37,7 +37,7 @@ export function hasTwins(plan: Plan): boolean {
 
 const registerKinds: ReadonlySet<OpKind> = new Set([
   ...(['read', 'versions', 'exists'] as const),
-  ...(['write', 'expire', 'setnx', 'delete', 'del'] as const),
+  ...(['write', 'expire', 'setnx', 'touch', 'delete', 'del'] as const),
 ]);
 
 /** Returns true for a request on a register: a string key whose values name the requests that wrote them. */

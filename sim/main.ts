@@ -133,13 +133,15 @@ async function sweep(from: number, count: number, workers: number): Promise<Swee
     if (flags.churn) argv.push('--churn');
     await sweepInWorkers(argv, from, count, workers, tally);
   }
+  // The plans of a mutant are too narrow for the minimum shares.
+  if (flags.bug === undefined) tally.checkCoverage();
   tally.end(count);
   return tally;
 }
 
 function outcomeOf(seed: number): SeedOutcome {
-  const { hash, events, findings } = run(planOf(seed));
-  return { seed, hash, events, findings };
+  const { hash, events, findings, coverage } = run(planOf(seed));
+  return { seed, hash, events, findings, coverage };
 }
 
 /** A worker's share of a sweep: one outcome a line, which leaves the process before the next run begins. */

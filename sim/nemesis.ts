@@ -6,7 +6,7 @@
  */
 
 import { Prng } from '../src/base/prng.ts';
-import { isRowKey } from '../src/rows/key.ts';
+import { isHeadKey, isRowKey } from '../src/rows/key.ts';
 import type { Cluster } from './cluster.ts';
 import type { DiskSnapshot } from './disk.ts';
 import type { PlanFault } from './faults.ts';
@@ -111,6 +111,12 @@ export class Nemesis {
       case 'stop':
         cluster.stop(node);
         break;
+      case 'outage':
+        for (const { index } of cluster.present) cluster.crash(index);
+        this.#later({ ...fault, forMs: fault.forMs - fault.amount }, () => cluster.start(node));
+        return () => {
+          for (const { index } of cluster.present) cluster.start(index);
+        };
       default:
         return undefined;
     }
@@ -180,6 +186,9 @@ export class Nemesis {
         return this.#trouble(fault, { reorder: fault.amount / 100 }, { reorder: 0 });
       case 'half-open':
         network.halfOpen(node, peer);
+        return undefined;
+      case 'cut-in-repair':
+        this.#cutInRepair(fault);
         return undefined;
       case 'flap':
         this.#flap(fault, 0);
@@ -258,6 +267,19 @@ export class Nemesis {
       this.#failed.delete(fault.node);
       cluster.crash(fault.node);
       this.#later({ ...fault, forMs: 20 }, () => cluster.start(fault.node));
+    };
+  }
+
+  /** Isolates the node as soon as its disk stores a part of a collection. */
+  #cutInRepair(fault: PlanFault): void {
+    const { disk } = this.#cluster.machines[fault.node]!;
+    const { onEntry } = disk;
+    disk.onEntry = (key, value) => {
+      onEntry?.(key, value);
+      if (this.#over || !isRowKey(key) || isHeadKey(key)) return;
+      disk.onEntry = onEntry;
+      this.#trace.say(this.#schedule.now, () => `CUT   ${describeFault(fault, this.#cluster)}`);
+      this.#cutFor(this.#directions({ ...fault, kind: 'isolate' }), fault.forMs);
     };
   }
 

@@ -18,21 +18,33 @@ import {
   drawAgainOps,
   drawCollectionOps,
 } from './collection-plan.ts';
+import {
+  withDels,
+  withExpiry,
+  withNamedPolicies,
+  withPipelines,
+  withToken,
+  withTwins,
+} from './command-plan.ts';
 import type { DiskProfile } from './disk.ts';
 import { drawFaults, FAULT_KINDS, type FaultKind, type PlanFault } from './faults.ts';
 import type { NetworkProfile } from './network.ts';
+import { mayInterruptRepair, withInterruptedRepair } from './repair-plan.ts';
+import { mayReadStale, type NotificationsPlan, withSessions } from './session-plan.ts';
 
 /**
  * What a client asks for; `commands.ts` has the Redis commands.
  *
- * - Registers: `read`, `versions`, `write`, `expire` (a write with a time to live), `setnx`, `exists`, `del`, and `delete`: a
+ * - Registers: `read`, `versions`, `write`, `expire` (a write with a time to live), `setnx`, `del`, and `delete`: a
  *   blind tombstone that names its request, so that oracles know its timestamp.
+ * - Registers with twins: also `exists`, and `touch`, which rewrites the twin alone without changing its value.
  * - Counters: `incr`, and `sum` to read one.
  * - Tokens: `place`, `rename`, `locate`.
  * - Sessions: `open`, `renew`, `check`.
  */
 export type OpKind =
-  | ('read' | 'versions' | 'write' | 'expire' | 'setnx' | 'exists' | 'del' | 'delete')
+  | ('read' | 'versions' | 'write' | 'expire' | 'setnx' | 'del' | 'delete')
+  | ('exists' | 'touch')
   | ('incr' | 'sum')
   | ('place' | 'rename' | 'locate')
   | ('open' | 'renew' | 'check')
@@ -84,6 +96,7 @@ export interface Upkeep {
   readonly horizonMarginMs: number;
   readonly hintBytesMax: number;
   readonly handoffBytesPerSecond: number;
+  readonly repairMessageBytes?: number;
   /** After recovery so much time passes before anybody reads, milliseconds: tombstones are collected. */
   readonly lingerMs: number;
 }
@@ -100,6 +113,8 @@ export interface Plan {
   readonly siblings?: SiblingsPlan;
   /** Present if members come and go. */
   readonly churn?: ChurnPlan;
+  /** Present if keyspace notifications are on. */
+  readonly notifications?: NotificationsPlan;
   readonly durability: 'always' | 'interval';
   readonly requestTimeoutMs: number;
   readonly requestsMax: number;
@@ -152,12 +167,15 @@ export interface PlanBias {
   readonly collections?: CollectionBias;
   /** Left out of a bias, `last-write-wins`; drawn where there is no bias at all. */
   readonly siblings?: boolean;
+  /** The variations of ordinary plans are drawn too (`withVariations`), as they are where there is no bias at all. */
+  readonly isVaried?: boolean;
 }
 
 /** For plans like any other, but that members come and go. */
 export function churnBias(seed: number): PlanBias {
   return {
     churn: true,
+    isVaried: true,
     siblings: new Prng(seed ^ 0x51b1).chance(0.35),
     ...(new Prng(seed ^ 0xc011).chance(0.5) ? { collections: drawCollections(seed) } : {}),
   };
@@ -174,7 +192,32 @@ function drawCollections(seed: number): CollectionBias {
 }
 
 /** The plan of a seed. */
-export function drawPlan(seed: number, given?: PlanBias): Plan {
+export function drawPlan(seed: number, bias?: PlanBias): Plan {
+  const plan = drawBasePlan(seed, bias);
+  return bias === undefined || bias.isVaried ? withVariations(plan) : plan;
+}
+
+/** Applies each variation that suits the plan with its own probability and its own random numbers. */
+function withVariations(base: Plan): Plan {
+  const isLinearizable = isJudgedAsRegisters(base);
+  const variations: readonly [chance: number, vary: (prng: Prng, plan: Plan) => Plan][] = [
+    [base.siblings === undefined ? 0.4 : 0, withDels],
+    [isLinearizable ? 0.4 : 0, withTwins],
+    [isLinearizable ? 0.3 : 0, withToken],
+    [base.strict ? 0.3 : 0, withExpiry],
+    [mayInterruptRepair(base) ? 0.5 : 0, withInterruptedRepair],
+    [0.3, withPipelines],
+    [mayReadStale(base) ? 0.6 : 0.12, withSessions],
+    [0.5, withNamedPolicies],
+  ];
+  const dial = new Prng(base.seed ^ 0x7a41);
+  return variations.reduce((plan, [chance, vary]) => {
+    const prng = dial.fork();
+    return prng.chance(chance) ? vary(prng, plan) : plan;
+  }, base);
+}
+
+function drawBasePlan(seed: number, given: PlanBias | undefined): Plan {
   const bias = given ?? {};
   const prng = new Prng(seed);
   const nodes = prng.pick(bias.nodes ?? [1, 2, 3, 3, 3, 3, 4, 5, 5, 7]);
@@ -402,7 +445,7 @@ export function isJudgedAsRegisters({ strict, r, w, n, siblings }: Plan): boolea
   return strict && r + w > n && siblings === undefined;
 }
 
-/** A strict plan has reads and writes, and rarely a flush: its keys are judged as registers (oracle P6). */
+/** A strict plan has reads and writes, and rarely a flush; `withVariations` adds deletes and expiry. */
 function drawMix(prng: Prng, strict: boolean): Partial<Record<OpKind, number>> {
   const mix: Partial<Record<OpKind, number>> = { read: prng.pick([1, 2, 4]), write: prng.pick([1, 2, 4]) };
   if (strict) {

@@ -8,7 +8,9 @@
  */
 
 import type { CodedError } from '../src/base/errors.ts';
+import { eventsOf } from '../src/commands/key-events.ts';
 import { PolicyTable } from '../src/coordinator/policy.ts';
+import { eventClassesOf } from '../src/node/api/events.ts';
 import { type Member, NODE_LIMITS_DEFAULT, type NodeOptions } from '../src/node/api/options.ts';
 import { Node } from '../src/node/node.ts';
 import { place } from '../src/ring/placement.ts';
@@ -17,7 +19,8 @@ import type { Table } from '../src/ring/table.ts';
 import { Churn, zonesOf } from './churn.ts';
 import { Cluster, type NodeFactory } from './cluster.ts';
 import { collectionKey, collectionRead } from './collection-plan.ts';
-import { hasWildClocks } from './faults.ts';
+import { Coverage, type KeyCounts } from './coverage.ts';
+import { hasWildClocks, type PlanFault } from './faults.ts';
 import { overLimits } from './gauges.ts';
 import { type Phase, Witness } from './history.ts';
 import {
@@ -35,6 +38,7 @@ import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
 import { Recovery } from './recovery.ts';
 import { OPERATIONS } from './resp.ts';
 import { Schedule } from './schedule.ts';
+import { subscribe } from './subscriber.ts';
 import { Trace, type TraceSink } from './trace.ts';
 import { Workload } from './workload.ts';
 
@@ -60,6 +64,8 @@ export interface RunOptions {
 export interface RunResult {
   readonly plan: Plan;
   readonly findings: readonly Finding[];
+  /** The keys that each oracle judged and skipped. */
+  readonly coverage: KeyCounts;
   readonly hash: string;
   /** Full-stack events: delivered frames, storage completions, requests, ticks. */
   readonly events: number;
@@ -129,12 +135,20 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
       clockOffsetMaxMs: 1000,
     },
     updates: OPERATIONS,
+    eventsOf,
+    events: eventClassesOf(plan.notifications?.events ?? '')!,
   };
 }
 
 /** Carries out a plan and judges it. */
 export function runPlan(plan: Plan, options: RunOptions = {}): RunResult {
   return new Run(plan, options).carryOut();
+}
+
+/** Until when a fault keeps the chaos going. A long freeze or outage is long on purpose; other states end with the healing. */
+function awaitedUntilMs({ kind, atMs, forMs }: PlanFault): number {
+  if (kind === 'outage') return atMs + forMs + 500;
+  return atMs + (kind === 'freeze' ? forMs : Math.min(forMs, 300));
 }
 
 class Run {
@@ -201,15 +215,14 @@ class Run {
     this.#churn.begin(START_MS);
     this.#workload.begin(START_MS);
     this.#guest?.begin(this.#cluster, this.#schedule);
+    const subscriber = plan.notifications?.subscriber;
+    const expiryEvents = subscriber === undefined ? [] : subscribe(this.#schedule, this.#cluster, subscriber);
     this.#watchBounds();
     const lastMs = Math.max(
       0,
       ...plan.ops.map((op) => op.atMs),
       ...(plan.churn?.changes ?? []).map(({ atMs }) => atMs + 300),
-      // A long freeze is long on purpose; other states end with the healing.
-      ...plan.faults.map(
-        ({ kind, atMs, forMs }) => atMs + (kind === 'freeze' ? forMs : Math.min(forMs, 300)),
-      ),
+      ...plan.faults.map(awaitedUntilMs),
     );
     this.#advance(START_MS + lastMs + 20);
     const chaosEndedAt = this.#schedule.now;
@@ -248,6 +261,8 @@ class Run {
       plan,
       history: this.#workload.history,
       witness: this.#witness,
+      expiryEvents,
+      coverage: new Coverage(),
       chaosEndedAt,
       chaosEnded,
       recovered,
@@ -268,6 +283,7 @@ class Run {
     return {
       plan,
       findings,
+      coverage: record.coverage.counts,
       hash: this.#trace.hash,
       events: this.#trace.events,
       ops: record.history.length,

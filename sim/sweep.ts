@@ -6,6 +6,7 @@
 
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
+import { type KeyCounts, SweepCoverage } from './coverage.ts';
 import type { Finding } from './oracles/oracle.ts';
 
 /** What became of a seed. */
@@ -14,6 +15,7 @@ export interface SeedOutcome {
   readonly hash: string;
   readonly events: number;
   readonly findings: readonly Finding[];
+  readonly coverage: KeyCounts;
 }
 
 export class SweepTally {
@@ -21,6 +23,7 @@ export class SweepTally {
   failed = 0;
   events = 0;
   readonly hashOf: Map<number, string> = new Map();
+  readonly #coverage = new SweepCoverage();
   readonly #report: (outcome: SeedOutcome, how: string) => void;
   readonly #begun = performance.now();
   #shownAt = performance.now();
@@ -32,6 +35,7 @@ export class SweepTally {
   take(outcome: SeedOutcome): void {
     this.done++;
     this.events += outcome.events;
+    this.#coverage.add(outcome.coverage);
     this.hashOf.set(outcome.seed, outcome.hash);
     if (outcome.findings.length > 0) {
       this.failed++;
@@ -41,6 +45,14 @@ export class SweepTally {
     if (performance.now() - this.#shownAt < everyMs) return;
     this.#shownAt = performance.now();
     process.stdout.write(process.stdout.isTTY ? `\r${this.#line()}` : `${this.#line()}\n`);
+  }
+
+  /** Prints what the oracles judged and skipped. Each oracle that judged too little counts as a failure. */
+  checkCoverage(): void {
+    const shortfalls = this.#coverage.shortfalls().map((text) => `FAILED: ${text}`);
+    this.failed += shortfalls.length;
+    const lines = [...this.#coverage.lines(), ...shortfalls];
+    process.stdout.write(`${process.stdout.isTTY ? '\n' : ''}${lines.join('\n')}\n`);
   }
 
   /** Says the last line. Seeds that were not run have failed. */

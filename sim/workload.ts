@@ -13,7 +13,7 @@ import { ErrorReply } from '../src/resp/value.ts';
 import { KIND_TOMBSTONE } from '../src/rows/row.ts';
 import type { Cluster, Machine, SimulatedNode } from './cluster.ts';
 import { familyOf } from './collection-plan.ts';
-import { type Observation, requestOf, resultOf, wireCommands } from './commands.ts';
+import { deadlinesOf, type Observation, requestOf, resultOf, wireCommands } from './commands.ts';
 import { type OpRecord, type Phase, requestText, toldText } from './history.ts';
 import { keyOf } from './keys.ts';
 import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
@@ -111,7 +111,11 @@ export class Workload {
   #invokeAll(ops: readonly PlanOp[], options: InvokeOptions): OpRecord[] {
     const machine = this.#machineFor(ops[0]!.node);
     if (machine === undefined) return [];
-    const records = ops.map((op, at) => this.#record(machine, op, at, options));
+    let deadlines = 0;
+    const records = ops.map((op) => {
+      deadlines += deadlinesOf(op);
+      return this.#record(machine, op, deadlines, options);
+    });
     this.#cluster.input(machine, (node) => {
       const exchanges = ops.flatMap((op, at) => this.#prepare(node, op, records[at]!, options));
       sendPipeline(node, exchanges, { timeoutMs: options.timeoutMs });
@@ -119,9 +123,9 @@ export class Workload {
     return records;
   }
 
-  #record(machine: Machine, op: PlanOp, queuedBehind: number, options: InvokeOptions): OpRecord {
+  #record(machine: Machine, op: PlanOp, deadlines: number, options: InvokeOptions): OpRecord {
     const isAgain = op.collection?.deed === 'again';
-    const target = isAgain ? this.#targetAgain(op) : this.#targetOf(op);
+    const target = op.to ?? (isAgain ? this.#targetAgain(op) : this.#targetOf(op));
     // Who has nothing to add again reads.
     const isIdle = isAgain && target === 0;
     if (isAgain && !isIdle) this.addedAgain.add(target);
@@ -139,7 +143,7 @@ export class Workload {
       code: '',
       seen: 0,
       isTorn: false,
-      queuedBehind,
+      deadlines,
       seenAll: [],
       basis: [],
       plain: op.plain === true,

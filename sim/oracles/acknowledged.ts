@@ -40,6 +40,7 @@ export function judgeAcknowledged(run: RunRecord): Finding[] {
   findings.push(...judgeDisks(run, run.chaosEnded, inChaos, 'on no disk when chaos ended'));
   findings.push(...judgeDisks(run, run.recovered, newest, "on no replica's disk after recovery"));
   findings.push(...judgeDisks(run, run.beforeRepair, newest, "on no replica's disk after reads"));
+  run.coverage.count('acknowledged', readsSeeAll(run), newest.size);
   if (readsSeeAll(run)) findings.push(...judgeReads(run, newest));
   return findings;
 }

@@ -4,6 +4,7 @@ import { judgeAcknowledged } from './acknowledged.ts';
 import { judgeBounds } from './bounds.ts';
 import { judgeCollections } from './collections.ts';
 import { judgeConvergence } from './convergence.ts';
+import { judgeCounters } from './counters.ts';
 import { judgeDeleted } from './deleted.ts';
 import { judgeFlush } from './flush.ts';
 import { judgeLinearizable } from './linearizable.ts';
@@ -12,6 +13,7 @@ import type { Oracle } from './oracle.ts';
 import { judgeOrder } from './order.ts';
 import { judgeOutcomes } from './outcomes.ts';
 import { judgeRestart } from './restart.ts';
+import { judgeSessions } from './sessions.ts';
 import { judgeSiblings } from './siblings.ts';
 import { judgeSnapshots } from './snapshots.ts';
 import { judgeTopology } from './topology.ts';
@@ -20,6 +22,8 @@ import { judgeUpdatesSee } from './updates.ts';
 export const ORACLES: readonly Oracle[] = [
   judgeSnapshots,
   judgeLinearizable,
+  judgeCounters,
+  judgeSessions,
   judgeSiblings,
   judgeCollections,
   judgeAcknowledged,

@@ -41,7 +41,7 @@ export function judgeBounds(run: RunRecord): Finding[] {
       !op.disturbed &&
       op.phase === 'work' &&
       op.outcome !== 'pending' &&
-      tookMs > (run.plan.requestTimeoutMs + slack) * (op.queuedBehind + 1)
+      tookMs > (run.plan.requestTimeoutMs + slack) * op.deadlines
     ) {
       find(
         'bounds',

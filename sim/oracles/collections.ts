@@ -76,8 +76,8 @@ class Judge {
     if (this.#isStream || this.#isList) this.#judgeOrder();
     if (this.#isSorted) this.#judgeScoreOrder();
     if (this.#isSerial) this.#judgeTakenOnce();
-    if (hasWildClocks(plan)) return this.#findings;
-    const isSeenByAll = plan.r + plan.w > plan.n || isMadeEqual(plan);
+    const isSeenByAll = !hasWildClocks(plan) && (plan.r + plan.w > plan.n || isMadeEqual(plan));
+    this.#run.coverage.count('collections', isSeenByAll);
     if (isSeenByAll) {
       const reads = this.#ops.filter((op) => isAtRest(op) && op.told !== undefined);
       this.#judgeLost(reads);

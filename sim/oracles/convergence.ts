@@ -12,6 +12,11 @@ import { differenceOf, type KeyState } from '../inspection.ts';
 import type { Finding, RunRecord } from './oracle.ts';
 
 export function judgeConvergence(run: RunRecord): Finding[] {
+  run.coverage.count(
+    'convergence',
+    !hasWildClocks(run.plan),
+    new Set(run.afterRepair.map(({ name }) => name)).size,
+  );
   if (hasWildClocks(run.plan)) return [];
   const findings: Finding[] = [];
   const judge = (states: readonly KeyState[], damageAside: boolean, when: string): void => {

@@ -18,9 +18,10 @@ interface Death {
 export function judgeDeleted(run: RunRecord): Finding[] {
   // Under policy `siblings` no stamp is the greatest: see `siblings.ts`.
   if (run.plan.siblings !== undefined) return [];
-  if (hasWildClocks(run.plan)) return [];
   const deaths = deathsOf(run);
-  const findings: Finding[] = [];
+  run.coverage.count('deleted', !hasWildClocks(run.plan), deaths.size);
+  if (hasWildClocks(run.plan)) return [];
+  const findings: Finding[] = judgeTaken(run);
   const converged = isMadeEqual(run.plan);
   if (converged || run.plan.r + run.plan.w > run.plan.n) findings.push(...judgeReads(run, deaths));
   // A read at R=N has repaired everything, whatever anti-entropy did.
@@ -39,6 +40,22 @@ export function judgeDeleted(run: RunRecord): Finding[] {
     }
   }
   return findings;
+}
+
+/** The value that an acknowledged GETDEL returned is not read after recovery at R=N. */
+function judgeTaken({ history }: RunRecord): Finding[] {
+  const takers = new Map(
+    history.flatMap((op) => (op.kind === 'del' && op.seen > 0 ? [[op.seen, op] as const] : [])),
+  );
+  return history.flatMap((read) => {
+    const isAtRest = read.kind === 'read' && (read.phase === 'repair' || read.phase === 'restart');
+    const taker = isAtRest ? takers.get(read.seen) : undefined;
+    if (taker === undefined) return [];
+    return {
+      oracle: 'P4',
+      text: `${opText(taker)} deleted the value of #${read.seen}, and ${opText(read)} read it`,
+    };
+  });
 }
 
 /** The greatest acknowledged delete, or row that expires, of each key. */

@@ -18,19 +18,25 @@
  * is a finding like any other. Keys with deletes only the search can judge, since deletes are writes of
  * one value, nothing. A key that the search cannot decide has not passed.
  *
+ * A value expires by the clock of the node that reads it. So a read that finds nothing is left out if a value with a time to live
+ * may have been current and expired then, and no value may be read long after its time.
+ *
+ * Keys that the search would take too long for are skipped, and counted (`coverage.ts`).
+ *
  * A flush that was answered is a delete of each key. One whose outcome is unknown may take effect in part: of such a run only what
  * was over before it is judged.
  */
 
 import { familyOf } from '../collection-plan.ts';
+import { hasWildClocks } from '../faults.ts';
 import type { OpRecord } from '../history.ts';
 import { isOnRegister, keyOf } from '../keys.ts';
 import { judgeKey, type KeyVerdict } from '../linearizability/checker.ts';
 import { COLLECTION, type CollectionAction } from '../linearizability/collections.ts';
 import { REGISTER, type RegisterAction, UPDATES, type UpdateAction } from '../linearizability/model.ts';
-import type { Operation } from '../linearizability/search.ts';
+import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
 import { isJudgedAsRegisters } from '../plan.ts';
-import { type Finding, opText, type RunRecord } from './oracle.ts';
+import { CLOCK_DOUBT_MS, type Finding, mayHaveApplied, opText, type RunRecord, wallOf } from './oracle.ts';
 
 /** A request on a register. `value` is unique among writes; 0 is what was there at the beginning. */
 export interface RegisterOp {
@@ -131,28 +137,46 @@ function asRegisterOp(op: OpRecord): RegisterOp | undefined {
     if (op.outcome !== 'ok') return undefined;
     return { write: false, value: op.seen, invoke: op.invokeOrder, return: op.returnOrder };
   }
-  if (op.kind !== 'write' || op.outcome === 'fail' || op.outcome === 'none') return undefined;
+  if ((op.kind !== 'write' && op.kind !== 'expire') || !mayHaveApplied(op)) return undefined;
   const end = op.outcome === 'ok' ? op.returnOrder : Number.POSITIVE_INFINITY;
   return { write: true, value: op.id, invoke: op.invokeOrder, return: end };
 }
+
+/** A flush has no key, a touch changes no value, and sessions and final sums have oracles of their own. */
+const otherKinds: ReadonlySet<string> = new Set(['flush', 'touch', 'sum', 'open', 'renew', 'check']);
+const isJudgedHere = ({ kind }: OpRecord): boolean => !otherKinds.has(kind);
+
+/** The findings of a key; undefined if it was skipped. */
+type Verdict = Finding[] | undefined;
 
 export function judgeLinearizable(run: RunRecord): Finding[] {
   const { plan } = run;
   if (!isJudgedAsRegisters(plan)) return [];
   const ofKey = new Map<string, OpRecord[]>();
   const flushes: OpRecord[] = [];
-  for (const op of beforeUnknownFlush(run.history)) {
+  const history = beforeUnknownFlush(run.history);
+  for (const op of history) {
     if (op.kind === 'flush') {
       if (op.outcome !== 'fail' && op.outcome !== 'none') flushes.push(op);
       continue;
     }
-    if (!isOnRegister(op) && op.kind !== 'incr' && op.kind !== 'collection') continue;
+    if (!isJudgedHere(op)) continue;
     const name = keyOf(op.kind, op.key);
     const ops = ofKey.get(name);
     if (ops === undefined) ofKey.set(name, [op]);
     else ops.push(op);
   }
-  return [...ofKey].flatMap(([name, ops]) => judgeKeyOfRun(run, name, ops, flushes));
+  const findings: Finding[] = [];
+  let judged = 0;
+  for (const [name, ops] of ofKey) {
+    const verdict = judgeKeyOfRun(run, name, ops, flushes);
+    findings.push(...(verdict ?? []));
+    if (verdict !== undefined && history === run.history) judged++;
+  }
+  const keys = new Set(run.history.filter(isJudgedHere).map(({ kind, key }) => keyOf(kind, key))).size;
+  run.coverage.count('linearizable', true, judged);
+  run.coverage.count('linearizable', false, keys - judged);
+  return findings;
 }
 
 /** The history as it stood when the first flush was asked for whose outcome is not known. */
@@ -170,9 +194,10 @@ function timed<A>({ invokeOrder, returnOrder, outcome }: OpRecord, action: A): O
   return { invoke: invokeOrder, return: outcome === 'ok' ? returnOrder : Number.POSITIVE_INFINITY, action };
 }
 
-/** Strings between flushes, where some look before they write: only the search can judge them. */
-function judgeUpdates(name: string, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Finding[] {
-  if (ops.filter(({ kind, outcome }) => kind !== 'read' && isOpen(outcome)).length > unknownMax) return [];
+/** Strings between flushes and deletes, where some look before they write: only the search can judge them. */
+function judgeUpdates(name: string, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Verdict {
+  if (ops.filter(({ kind, outcome }) => kind !== 'read' && isOpen(outcome)).length > unknownMax)
+    return undefined;
   // Values that nobody read are all the same to the others: so the search need not try their orders.
   const read = new Set(ops.filter(({ kind }) => kind === 'read').map(({ seen }) => seen));
   const actions = [...ops, ...flushes].flatMap((op): Operation<UpdateAction>[] => {
@@ -185,8 +210,13 @@ function judgeUpdates(name: string, ops: readonly OpRecord[], flushes: readonly 
     if (kind !== 'setnx') return [asOperation(op) ?? []].flat();
     return [timed(op, { kind: 'set-if-missing', value, result: isTold ? reply === 1 : undefined })];
   });
-  return findingsOf(name, judgeKey(name, UPDATES, actions, undefined, placeText));
+  if (!ops.some(isDelete)) return findingsOf(name, judgeKey(name, UPDATES, actions, undefined, placeText));
+  const verdict = judgeKey(name, UPDATES, actions, limitsWithDeletes, placeText);
+  return verdict.verdict === 'unknown' ? undefined : findingsOf(name, verdict);
 }
+
+/** A burst of deletes and conditional writes has too many orders to try: the search stops early, and the key is skipped. */
+const limitsWithDeletes = { ...SEARCH_LIMITS_DEFAULT, configurationsMax: 50_000 };
 
 function findingsOf(name: string, { verdict, text }: KeyVerdict<string>): Finding[] {
   if (verdict === 'violated') return [{ oracle: 'P6', text: `the ${name} is not linearizable: ${text}` }];
@@ -283,14 +313,14 @@ function judgeTries(name: string, ops: readonly OpRecord[]): Finding[] {
 const unknownMax = 8;
 
 /** Collections of which it is known what was drawn from them, and whose requests of unknown outcome are few. */
-function judgeCollection(name: string, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Finding[] {
+function judgeCollection(name: string, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Verdict {
   const open = ops.filter(({ outcome }) => outcome === 'unknown');
   const family = familyOf(ops[0]!.key);
   const isDrawnUnseen = family === 'set' && open.some(({ collection }) => collection!.deed === 'take');
   const isExpiring = ops.some(
     ({ collection, outcome }) => collection!.deed === 'expire' && outcome !== 'fail',
   );
-  if (open.length > unknownMax || isDrawnUnseen || isExpiring) return [];
+  if (open.length > unknownMax || isDrawnUnseen || isExpiring) return undefined;
   const actions = ops.flatMap((op): Operation<CollectionAction>[] => {
     const { id, target, told, invokeOrder: invoke, outcome } = op;
     const { deed, name: own } = op.collection!;
@@ -308,24 +338,78 @@ function judgeKeyOfRun(
   name: string,
   ops: readonly OpRecord[],
   flushes: readonly OpRecord[],
-): Finding[] {
-  // Time takes values away: such keys promise less.
-  if (ops.some(({ kind }) => kind === 'expire')) return [];
+): Verdict {
   if (ops[0]!.kind === 'collection') return judgeCollection(name, ops, flushes);
+  if (!isOnRegister(ops[0]!) && ops[0]!.kind !== 'incr') return judgeToken(name, ops, flushes);
   const looks = ops.some(({ kind }) => kind === 'incr' || kind === 'setnx');
-  if (looks && flushes.length > 0) return judgeUpdates(name, ops, flushes);
+  const isExpiring = ops.some(({ kind }) => kind === 'expire');
+  if (looks && isExpiring) return undefined;
+  if (looks && (flushes.length > 0 || ops.some(isDelete))) return judgeUpdates(name, ops, flushes);
   if (ops[0]!.kind === 'incr') {
     const fault = counterFault(ops);
     return fault === undefined ? [] : [{ oracle: 'P6', text: `${name} is not linearizable: ${fault}` }];
   }
   if (ops.some(({ kind }) => kind === 'setnx')) return judgeTries(name, ops);
+  if (!isExpiring) return judgeRegister(run, ops, flushes);
+  const rest = ops.filter((op) => !mayHaveFoundExpired(run, ops, op));
+  return [...judgeExpiredReads(run, ops), ...judgeRegister(run, rest, flushes)];
+}
+
+const isDelete = ({ kind }: OpRecord): boolean => kind === 'delete' || kind === 'del';
+
+/** Returns true for a read that found nothing while a value with a time to live may have been current and expired. */
+function mayHaveFoundExpired(run: RunRecord, ops: readonly OpRecord[], read: OpRecord): boolean {
+  if (read.kind !== 'read' || read.outcome !== 'ok' || read.seen !== 0) return false;
+  const before = ops.filter(
+    (op) => op.kind === 'write' && op.outcome === 'ok' && op.returnOrder < read.invokeOrder,
+  );
+  const overwrittenUpTo = Math.max(...before.map(({ invokeOrder }) => invokeOrder));
+  const latestWall = hasWildClocks(run.plan)
+    ? Number.POSITIVE_INFINITY
+    : wallOf(read.returnedAt) + CLOCK_DOUBT_MS;
+  return ops.some(
+    (op) =>
+      op.kind === 'expire' &&
+      mayHaveApplied(op) &&
+      op.invokeOrder < read.returnOrder &&
+      op.expireAt <= latestWall &&
+      (op.outcome !== 'ok' || op.returnOrder > overwrittenUpTo),
+  );
+}
+
+/** No value is read long after its time. The time to live starts when the command runs, at the latest when it is answered. */
+function judgeExpiredReads(run: RunRecord, ops: readonly OpRecord[]): Finding[] {
+  if (hasWildClocks(run.plan)) return [];
+  return ops.flatMap((read) => {
+    const write = read.kind === 'read' && read.outcome === 'ok' ? run.history[read.seen - 1] : undefined;
+    if (write?.kind !== 'expire' || write.outcome !== 'ok') return [];
+    const latest = write.expireAt + (write.returnedAt - write.invokedAt) / 1000 + CLOCK_DOUBT_MS;
+    if (wallOf(read.invokedAt) < latest) return [];
+    return { oracle: 'P4', text: `${opText(read)} found the value of ${opText(write)}, which had expired` };
+  });
+}
+
+/** A token is a register that holds its place, and RENAME is a compare-and-set. */
+function judgeToken(name: string, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Verdict {
+  const actions = [...ops, ...flushes].filter(mayHaveApplied).flatMap((op): Operation<UpdateAction>[] => {
+    const isTold = op.outcome === 'ok';
+    if (op.kind === 'flush') return [timed(op, { kind: 'delete' })];
+    if (op.kind === 'place') return [timed(op, { kind: 'write', value: 1 })];
+    if (op.kind === 'locate') return isTold ? [timed(op, { kind: 'read', value: op.seen || null })] : [];
+    const result = isTold ? op.reply === 1 : undefined;
+    return [timed(op, { kind: 'compare-and-set', expected: 3 - op.target, value: op.target, result })];
+  });
+  return findingsOf(name, judgeKey(name, UPDATES, actions, undefined, placeText));
+}
+
+function judgeRegister(run: RunRecord, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Finding[] {
   const { key } = ops[0]!;
   const actions = [...ops, ...flushes].flatMap((op) => asOperation(op) ?? []);
   const { verdict, text } = judgeKey(key, REGISTER, actions, undefined, placeText);
   const finding = (words: string): Finding => ({ oracle: 'P6', text: words });
   if (verdict === 'unknown') return [finding(`key${key} is ${text}`)];
   // Deletes all write the same, nothing: the zones cannot tell them apart.
-  if (flushes.length > 0 || ops.some(({ kind }) => kind === 'delete')) {
+  if (flushes.length > 0 || ops.some(isDelete)) {
     return verdict === 'violated' ? [finding(`key${key} is not linearizable: ${text}`)] : [];
   }
   const fault = registerFault(ops.flatMap((op) => asRegisterOp(op) ?? []));
@@ -340,7 +424,7 @@ function judgeKeyOfRun(
 
 /** The same for the search, which knows deletes. */
 function asOperation(op: OpRecord): Operation<RegisterAction> | undefined {
-  if (op.kind === 'delete' || op.kind === 'flush')
+  if (isDelete(op) || op.kind === 'flush')
     return op.outcome === 'fail' || op.outcome === 'none' ? undefined : timed(op, { kind: 'delete' });
   const registerOp = asRegisterOp(op);
   if (registerOp === undefined) return undefined;

@@ -14,14 +14,17 @@ import type { Finding, KeyState, RunRecord } from './oracle.ts';
 const doubtMs = 1500;
 
 export function judgeListing(run: RunRecord): Finding[] {
-  if (hasWildClocks(run.plan) || run.scanned === undefined || run.counted === undefined) return [];
+  // The first row of a key tells whether the key is there.
+  const heads = run.afterRepair.filter(({ rowKey }) => rowKeyElement(rowKey) === '');
+  if (hasWildClocks(run.plan) || run.scanned === undefined || run.counted === undefined) {
+    run.coverage.count('listing', false, heads.length);
+    return [];
+  }
   const findings: Finding[] = [];
   let certain = 0;
   let doubtful = 0;
-  for (const state of run.afterRepair) {
-    const { name, kind, rowKey } = state;
-    // Of the rows of one key the first tells whether it is there.
-    if (rowKeyElement(rowKey) !== '') continue;
+  for (const state of heads) {
+    const { name, kind } = state;
     const row = greatest(state, run);
     const live = isShown(row, run);
     if (row !== undefined && Math.abs(rowExpireAt(row) - run.scannedAtMs) < doubtMs) {
@@ -38,6 +41,8 @@ export function judgeListing(run: RunRecord): Finding[] {
       text: live ? `${name} is alive and a scan did not list it` : `${name} is dead and a scan listed it`,
     });
   }
+  run.coverage.count('listing', true, heads.length - doubtful);
+  run.coverage.count('listing', false, doubtful);
   if (run.counted < certain || run.counted > certain + doubtful) {
     findings.push({ oracle: 'listing', text: `count gave ${run.counted} keys and ${certain} are alive` });
   }

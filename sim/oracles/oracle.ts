@@ -5,11 +5,14 @@
 
 import type { Stamp } from '../../src/rows/row.ts';
 import type { Topology } from '../../src/topology/topology.ts';
+import { EPOCH_MS } from '../clock.ts';
+import type { Coverage } from '../coverage.ts';
 import type { OpRecord, Witness } from '../history.ts';
 import type { KeyState } from '../inspection.ts';
 import { keyOf } from '../keys.ts';
 import type { Plan } from '../plan.ts';
 import type { Micros } from '../schedule.ts';
+import type { ExpiryEvent } from '../subscriber.ts';
 
 /** A contradiction to a promise. */
 export interface Finding {
@@ -25,6 +28,10 @@ export interface RunRecord {
   readonly plan: Plan;
   readonly history: readonly OpRecord[];
   readonly witness: Witness;
+  /** The `expired` events that the subscriber received. */
+  readonly expiryEvents: readonly ExpiryEvent[];
+  /** Where oracles count the keys that they judge and skip. */
+  readonly coverage: Coverage;
   /** When faults ended and healing began, and what was on the disks then. */
   readonly chaosEndedAt: Micros;
   readonly chaosEnded: readonly KeyState[];
@@ -56,6 +63,19 @@ export interface RunRecord {
 }
 
 export type Oracle = (run: RunRecord) => Finding[];
+
+/** Two clocks, or a clock and the true time, differ by less than this unless the plan has wild clocks, milliseconds. */
+export const CLOCK_DOUBT_MS = 500;
+
+/** The true wall time of a moment, milliseconds. */
+export function wallOf(at: Micros): number {
+  return EPOCH_MS + at / 1000;
+}
+
+/** Returns true unless the client was told that nothing was written. */
+export function mayHaveApplied({ outcome }: OpRecord): boolean {
+  return outcome !== 'fail' && outcome !== 'none';
+}
 
 /** A request in words. */
 export function opText(op: OpRecord): string {

@@ -11,6 +11,7 @@ import type { Finding, RunRecord } from './oracle.ts';
 export function judgeRestart(run: RunRecord): Finding[] {
   // Under policy `siblings` no stamp is the greatest: see `siblings.ts`.
   if (run.plan.siblings !== undefined) return [];
+  run.coverage.count('restart', !hasWildClocks(run.plan), run.plan.keys);
   if (hasWildClocks(run.plan)) return [];
   const findings: Finding[] = [];
   const { stamps } = run.witness;

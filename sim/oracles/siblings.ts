@@ -27,7 +27,9 @@ import { type Finding, opText, type RunRecord } from './oracle.ts';
 const doubtMs = 1500;
 
 export function judgeSiblings(run: RunRecord): Finding[] {
-  if (run.plan.siblings === undefined || hasWildClocks(run.plan)) return [];
+  if (run.plan.siblings === undefined) return [];
+  run.coverage.count('siblings', !hasWildClocks(run.plan), run.plan.keys);
+  if (hasWildClocks(run.plan)) return [];
   const family = new Family(run);
   return [
     ...judgeDisks(run, family),

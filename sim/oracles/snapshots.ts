@@ -5,13 +5,21 @@
  * both. `linearizable.ts` checks that each snapshot is also current.
  */
 
+import type { OpRecord } from '../history.ts';
+import { hasTwins, isOnRegister, keyOf } from '../keys.ts';
 import { isJudgedAsRegisters } from '../plan.ts';
 import { beforeUnknownFlush } from './linearizable.ts';
 import { type Finding, opText, type RunRecord } from './oracle.ts';
 
-export function judgeSnapshots({ plan, history }: RunRecord): Finding[] {
+export function judgeSnapshots({ plan, history, coverage }: RunRecord): Finding[] {
   if (!isJudgedAsRegisters(plan)) return [];
-  return beforeUnknownFlush(history)
+  const judged = beforeUnknownFlush(history);
+  const isOnTwoKeys = (op: OpRecord): boolean =>
+    op.kind === 'locate' ||
+    (op.kind === 'incr' ? hasTwins(plan) : isOnRegister(op) && op.key < (plan.twinned ?? 0));
+  const pairs = new Set(history.filter(isOnTwoKeys).map(({ kind, key }) => keyOf(kind, key)));
+  coverage.count('snapshots', judged === history, pairs.size);
+  return judged
     .filter(({ isTorn }) => isTorn)
     .map((op) => ({ oracle: 'P9', text: `${opText(op)} found half of an atomic write to two keys` }));
 }

@@ -6,7 +6,7 @@ import { describe, it } from 'node:test';
 import { FAULT_KINDS, isAllowed, isForgetful } from '../../sim/faults.ts';
 import { huntOf, runnerWithBug } from '../../sim/hunts.ts';
 import { isCalm } from '../../sim/oracles/calm.ts';
-import { drawPlan, readPlan, writePlan } from '../../sim/plan.ts';
+import { drawPlan, isJudgedAsRegisters, type Plan, readPlan, writePlan } from '../../sim/plan.ts';
 import { runPlan } from '../../sim/run.ts';
 import { shrinkPlan } from '../../sim/shrink.ts';
 
@@ -29,21 +29,27 @@ describe('plans', () => {
     assert.throws(() => readPlan('{"seed": 1}'), /plan: nodes/);
   });
 
+  it('draw every kind of request, and deletes and expiry under a linearizable policy too', () => {
+    const plans = Array.from({ length: 200 }, (_, at) => drawPlan(at + 1));
+    const kindsOf = (some: readonly Plan[]): string =>
+      [...new Set(some.flatMap(({ ops }) => ops.map(({ kind }) => kind)))].sort().join(' ');
+    assert.equal(
+      kindsOf(plans.filter(isJudgedAsRegisters)),
+      'check collection del exists expire flush incr locate open place read rename renew setnx touch write',
+    );
+    assert.equal(
+      kindsOf(plans.filter(({ strict }) => !strict)),
+      'check collection del delete expire flush incr open read renew setnx versions write',
+    );
+  });
+
   it('draw every kind of fault, each quorum that P6 speaks of, and only faults their promises bear', () => {
     const kinds = new Set<string>();
     const allowed = new Set<string>();
     for (let seed = 1; seed <= 400; seed++) {
       const plan = drawPlan(seed);
       for (const fault of plan.faults) kinds.add(fault.kind);
-      if (plan.strict) {
-        assert.ok(plan.r + plan.w > plan.n);
-        // What P6 speaks of; siblings are judged by another promise.
-        const kinds: readonly string[] =
-          plan.siblings === undefined
-            ? ['read', 'write', 'flush', 'setnx', 'incr', 'collection']
-            : ['read', 'versions', 'write', 'delete', 'flush', 'collection'];
-        assert.ok(plan.ops.every((op) => kinds.includes(op.kind)));
-      }
+      if (plan.strict) assert.ok(plan.r + plan.w > plan.n);
       const forgetful = plan.faults.filter(
         ({ kind }) => isForgetful(kind, plan.durability) || kind === 'rot',
       );

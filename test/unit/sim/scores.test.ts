@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { collectionKey, type Deed } from '../../../sim/collection-plan.ts';
+import { Coverage } from '../../../sim/coverage.ts';
 import type { Element } from '../../../sim/history.ts';
 import { judgeCollections } from '../../../sim/oracles/collections.ts';
 import type { RunRecord } from '../../../sim/oracles/oracle.ts';
@@ -34,7 +35,7 @@ function findings(steps: readonly Step[], atRest: string, isSerial = false): str
     };
   });
   const plan = { strict: isSerial, n: 3, r: 2, w: 2, nodes: 3, faults: [{ kind: 'cut' }] };
-  return judgeCollections({ plan, history } as unknown as RunRecord)
+  return judgeCollections({ plan, history, coverage: new Coverage() } as unknown as RunRecord)
     .map(({ text }) => text)
     .join('\n');
 }

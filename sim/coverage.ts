@@ -1,0 +1,95 @@
+/**
+ * Coverage: how many of the keys that a promise applies to its oracle judged, and how many it skipped.
+ *
+ * An oracle skips a key whose history it cannot decide, and a skipped key passes silently. A sweep therefore reports the shares,
+ * and fails if an oracle judges too few.
+ */
+
+/** For each oracle, the least share of a run's keys that it must judge, averaged over the runs to which it applies. */
+export const SHARES_MIN = {
+  linearizable: 0.8,
+  snapshots: 0.8,
+  counters: 0.8,
+  sessions: 0.8,
+  acknowledged: 0.8,
+  deleted: 0.8,
+  siblings: 0.8,
+  collections: 0.8,
+  convergence: 0.8,
+  restart: 0.8,
+  listing: 0.8,
+} as const;
+
+export type CoveredOracle = keyof typeof SHARES_MIN;
+
+/** The counts of one run, as plain JSON. */
+export type KeyCounts = Partial<Record<CoveredOracle, { judged: number; skipped: number }>>;
+
+/** The oracles of one run count their keys here. */
+export class Coverage {
+  readonly counts: KeyCounts = {};
+
+  /** Counts keys as judged or as skipped. A key of which only a part of the history was judged counts as skipped. */
+  count(oracle: CoveredOracle, isJudged: boolean, keys = 1): void {
+    if (keys === 0) return;
+    this.counts[oracle] ??= { judged: 0, skipped: 0 };
+    this.counts[oracle][isJudged ? 'judged' : 'skipped'] += keys;
+  }
+}
+
+/** The probability that a sweep fails although an oracle's true share meets its minimum is at most this. */
+const falseAlarmChance = 1e-6;
+
+/** Each oracle applies to more than one ordinary plan in twenty, so in a sweep of this length it must have applied. */
+const allApplyWithin = 500;
+
+/** The coverage of a sweep. */
+export class SweepCoverage {
+  #runs = 0;
+  readonly #totals: Map<string, { runs: number; shares: number; judged: number; skipped: number }> = new Map(
+    Object.keys(SHARES_MIN).map((oracle) => [oracle, { runs: 0, shares: 0, judged: 0, skipped: 0 }]),
+  );
+
+  add(counts: KeyCounts): void {
+    this.#runs++;
+    for (const [oracle, { judged, skipped }] of Object.entries(counts)) {
+      const total = this.#totals.get(oracle)!;
+      total.runs++;
+      total.shares += judged / (judged + skipped);
+      total.judged += judged;
+      total.skipped += skipped;
+    }
+  }
+
+  /** A table with one line for each oracle. */
+  lines(): string[] {
+    const line = ([name, ...cells]: readonly (string | number)[]): string =>
+      String(name).padEnd(13) + cells.map((cell) => String(cell).padStart(14)).join('');
+    const rows = [...this.#totals].map(([oracle, { runs, shares, judged, skipped }]) => {
+      const share = runs === 0 ? '-' : percent(shares / runs);
+      return line([oracle, runs, judged, skipped, share, percent(SHARES_MIN[oracle as CoveredOracle])]);
+    });
+    return [line(['oracle', 'runs', 'keys judged', 'keys skipped', 'share a run', 'minimum']), ...rows];
+  }
+
+  /**
+   * The oracles that judge too little, as sentences.
+   *
+   * Runs are independent, but the keys of one run are not. So the sample is the share of each run, and Hoeffding's inequality
+   * gives the margin by which the mean of a small sample may fall short.
+   */
+  shortfalls(): string[] {
+    return [...this.#totals].flatMap(([oracle, { runs, shares }]) => {
+      if (runs === 0)
+        return this.#runs < allApplyWithin ? [] : `oracle ${oracle} applied to none of ${this.#runs} runs`;
+      const least = SHARES_MIN[oracle as CoveredOracle];
+      const margin = Math.sqrt(Math.log(1 / falseAlarmChance) / (2 * runs));
+      if (shares / runs + margin >= least) return [];
+      return `oracle ${oracle} judged ${percent(shares / runs)} of the keys of ${runs} runs; the minimum is ${percent(least)}`;
+    });
+  }
+}
+
+function percent(share: number): string {
+  return `${(100 * share).toFixed(1)} %`;
+}

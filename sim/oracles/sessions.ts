@@ -1,0 +1,58 @@
+/**
+ * P1 and P4 for sessions, under every policy: an acknowledged renewal keeps its key alive, and a key that nobody renewed expires.
+ * No `expired` event comes before its time, and in a calm run the subscriber receives one for each session that expired.
+ */
+
+import { hasWildClocks } from '../faults.ts';
+import type { OpRecord } from '../history.ts';
+import { keyOf } from '../keys.ts';
+import { RENEWAL_GAP_MS } from '../session-plan.ts';
+import { isCalm } from './calm.ts';
+import { CLOCK_DOUBT_MS, type Finding, mayHaveApplied, opText, type RunRecord, wallOf } from './oracle.ts';
+
+/** An `expired` event comes within so long after the time of expiry, milliseconds: docs/publish-subscribe.md. */
+const eventWithinMs = 1000;
+
+export function judgeSessions(run: RunRecord): Finding[] {
+  const ops = run.history.filter(({ kind }) => kind === 'open' || kind === 'renew' || kind === 'check');
+  return [...Map.groupBy(ops, ({ key }) => key).values()].flatMap((session) => {
+    const open = session.find(({ kind }) => kind === 'open');
+    const renewal = session.find(({ kind }) => kind === 'renew');
+    const check = session.find(({ phase }) => phase === 'repair');
+    // Nothing is promised of a session that was never opened, or that a flush may have deleted.
+    if (open?.outcome !== 'ok' || run.history.some((op) => op.kind === 'flush' && mayHaveApplied(op)))
+      return [];
+    const isJudged = check?.outcome === 'ok' && !hasWildClocks(run.plan);
+    run.coverage.count('sessions', isJudged);
+    return isJudged ? judgeSession(run, open, renewal, check) : [];
+  });
+}
+
+function judgeSession(
+  run: RunRecord,
+  open: OpRecord,
+  renewal: OpRecord | undefined,
+  check: OpRecord,
+): Finding[] {
+  const key = keyOf(open.kind, open.key);
+  const events = run.expiryEvents.filter((event) => event.key === key);
+  if (events.some(({ at }) => wallOf(at) < open.expireAt - CLOCK_DOUBT_MS))
+    return [{ oracle: 'events', text: `the subscriber was told that ${key} expired before its time` }];
+  if (renewal?.outcome === 'ok' && renewal.reply === 1) {
+    // Otherwise a blind renewal may have the lower timestamp.
+    const isLater = renewal.invokedAt - open.returnedAt >= RENEWAL_GAP_MS * 1000;
+    if (check.reply === 1 || !isLater) return [];
+    return [{ oracle: 'P1', text: `${opText(renewal)} was acknowledged, and ${opText(check)} found no key` }];
+  }
+  if (renewal?.outcome === 'unknown') return [];
+  // The time to live starts when the command runs, at the latest when it is answered.
+  const expiredForMs =
+    wallOf(check.invokedAt - open.returnedAt + open.invokedAt) - open.expireAt - CLOCK_DOUBT_MS;
+  if (expiredForMs > 0 && check.reply === 1)
+    return [{ oracle: 'P4', text: `${opText(open)} has expired, and ${opText(check)} found the key` }];
+  const isOwed = isCalm(run.plan) && run.plan.churn === undefined && expiredForMs > eventWithinMs;
+  if (!isOwed || events.length > 0) return [];
+  return [
+    { oracle: 'events', text: `nothing went wrong, and the subscriber was never told that ${key} expired` },
+  ];
+}

@@ -1,0 +1,114 @@
+/** The oracles of counters, snapshots, sessions and expiring registers, on short written histories. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { EPOCH_MS } from '../../../sim/clock.ts';
+import { Coverage } from '../../../sim/coverage.ts';
+import type { OpRecord } from '../../../sim/history.ts';
+import { judgeCounters } from '../../../sim/oracles/counters.ts';
+import { judgeLinearizable } from '../../../sim/oracles/linearizable.ts';
+import type { Oracle, RunRecord } from '../../../sim/oracles/oracle.ts';
+import { judgeSessions } from '../../../sim/oracles/sessions.ts';
+import { judgeSnapshots } from '../../../sim/oracles/snapshots.ts';
+
+type Step = Partial<OpRecord> & Pick<OpRecord, 'kind'>;
+
+/** Judges requests that follow each other at intervals of one second. */
+function judged(oracle: Oracle, strict: boolean, steps: readonly Step[], more: Partial<RunRecord> = {}) {
+  const history = steps.map((step, at) => ({
+    ...{ id: at + 1, key: 0, node: 0, phase: 'work', outcome: 'ok', seen: 0, reply: 0 },
+    ...{ invokedAt: at * 1e6, returnedAt: at * 1e6, invokeOrder: 2 * at, returnOrder: 2 * at + 1 },
+    ...step,
+  }));
+  const plan = { seed: 2, strict, n: 3, r: 2, w: 2, nodes: 3, twinned: 1, faults: [{ kind: 'cut' }] };
+  const coverage = new Coverage();
+  const run = { plan, history, coverage, expiryEvents: [], ...more } as unknown as RunRecord;
+  const findings = oracle(run).map(({ text }) => text);
+  return { text: findings.join('\n'), counts: coverage.counts };
+}
+
+describe('a counter', () => {
+  const increments: Step[] = [
+    { kind: 'incr', reply: 1 },
+    { kind: 'incr', outcome: 'unknown' },
+    { kind: 'incr', outcome: 'fail' },
+  ];
+  const withSum = (strict: boolean, reply: number): string =>
+    judged(judgeCounters, strict, [...increments, { kind: 'sum', phase: 'repair', reply }]).text;
+
+  it('never exceeds the acknowledged and unknown increments', () => {
+    assert.equal(withSum(false, 2), '');
+    assert.match(withSum(false, 3), /returned 3, and only 2 increments/);
+    assert.match(judged(judgeCounters, false, [{ kind: 'incr', reply: 2 }, ...increments]).text, /only 1 /);
+  });
+
+  it('may lose increments unless it is linearizable', () => {
+    assert.equal(withSum(false, 0), '');
+    assert.match(withSum(true, 0), /returned 1, and after recovery .* returned 0/);
+  });
+});
+
+describe('a read of two keys', () => {
+  it('must be a snapshot, except after a flush of unknown outcome, which skips the keys', () => {
+    const torn: Step = { kind: 'read', isTorn: true };
+    assert.match(judged(judgeSnapshots, true, [torn]).text, /half of an atomic write/);
+    assert.deepEqual(judged(judgeSnapshots, true, [{ kind: 'flush', outcome: 'unknown' }, torn]), {
+      text: '',
+      counts: { snapshots: { judged: 0, skipped: 1 } },
+    });
+  });
+});
+
+describe('a linearizable key', () => {
+  const expiring: Step = { kind: 'expire', expireAt: EPOCH_MS + 2000 };
+  const [found, missing]: Step[] = [{ kind: 'read', seen: 1 }, { kind: 'read' }];
+  const text = (...steps: (Step | undefined)[]): string =>
+    judged(judgeLinearizable, true, steps as Step[]).text;
+
+  it('with a time to live is there before its time, and gone after it', () => {
+    assert.equal(text(expiring, found, found, missing), '');
+    assert.equal(text(expiring, found, missing, missing), '');
+    assert.match(text(expiring, missing), /not linearizable/);
+    assert.match(text(expiring, found, found, found), /which had expired/);
+    assert.match(text(expiring, { kind: 'write' }, missing), /not linearizable/);
+  });
+
+  it('is gone after DEL', () => {
+    assert.equal(text({ kind: 'write' }, { kind: 'del' }, missing), '');
+    assert.match(text({ kind: 'write' }, { kind: 'del' }, found), /not linearizable/);
+  });
+
+  it('is renamed by only one of two clients', () => {
+    const rename: Step = { kind: 'rename', target: 2, reply: 1 };
+    assert.equal(text({ kind: 'place' }, rename, { ...rename, reply: 0 }), '');
+    assert.match(text({ kind: 'place' }, rename, rename), /not linearizable/);
+  });
+
+  it('is counted as skipped if too many conditional writes have an unknown outcome', () => {
+    const lost = Array.from({ length: 9 }, (): Step => ({ kind: 'setnx', outcome: 'unknown' }));
+    const { counts } = judged(judgeLinearizable, true, [...lost, { kind: 'del' }, { kind: 'write', key: 1 }]);
+    assert.deepEqual(counts, { linearizable: { judged: 1, skipped: 1 } });
+  });
+});
+
+describe('a session', () => {
+  const open: Step = { kind: 'open', expireAt: EPOCH_MS + 1200 };
+  const text = (renewal: Partial<Step>, reply: number, more = {}): string =>
+    judged(
+      judgeSessions,
+      false,
+      [open, { kind: 'renew', ...renewal }, { kind: 'check', phase: 'repair', reply }],
+      more,
+    ).text;
+
+  it('stays if it was renewed, and expires if not', () => {
+    assert.equal(text({ reply: 1 }, 1), '');
+    assert.match(text({ reply: 1 }, 0), /found no key/);
+    assert.match(text({ outcome: 'fail' }, 1), /has expired/);
+    assert.equal(text({ outcome: 'unknown' }, 0) + text({ outcome: 'unknown' }, 1), '');
+  });
+
+  it('is not reported as expired before its time', () => {
+    assert.match(text({ reply: 1 }, 1, { expiryEvents: [{ key: 'session0', at: 0 }] }), /before its time/);
+  });
+});
