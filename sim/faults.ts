@@ -83,11 +83,8 @@ export interface FaultsContext {
 }
 
 /** Whether replicas of the plan must become equal by themselves, within the time of a recovery. */
-export function isMadeEqual(plan: {
-  readonly faults: readonly PlanFault[];
-  readonly upkeep: { readonly repairIntervalMs: number };
-}): boolean {
-  return plan.upkeep.repairIntervalMs <= 2000 && !hasWildClocks(plan);
+export function isMadeEqual(plan: { readonly upkeep: { readonly repairIntervalMs: number } }): boolean {
+  return plan.upkeep.repairIntervalMs <= 2000;
 }
 
 /** No clock is further off in a plan without wild clocks, milliseconds. */
@@ -187,9 +184,17 @@ function drawAmount(prng: Prng, kind: FaultKind, wild: boolean): number {
   }
 }
 
-/** Whether clocks are further off than nodes bear: rows may then be refused, and replicas differ. */
+/** Whether clocks are further off than nodes tolerate: keys may then expire early, and timestamps say little about real time. */
 export function hasWildClocks(plan: { readonly faults: readonly PlanFault[] }): boolean {
   return plan.faults.some((fault) => fault.kind === 'clock-jump' && Math.abs(fault.amount) > skewMaxMs);
+}
+
+/**
+ * The time of expiry up to which replicas may differ in whether they still hold a row's value. Wrong clocks that agree strip values
+ * early (docs/design/known-holes.md).
+ */
+export function expiredBy(plan: { readonly faults: readonly PlanFault[] }, wall: number): number {
+  return hasWildClocks(plan) ? Number.POSITIVE_INFINITY : wall;
 }
 
 /** Whether a machine of the plan forgets what it acknowledged. */

@@ -37,10 +37,10 @@ export type OpOutcome = 'pending' | 'ok' | Outcome;
 /**
  * Which act of the run a request belongs to: the workload; after healing, reads that meet damaged rows and
  * may fail of them, probes whether requests succeed,
- * reads at R from every node, reads at R=N that repair, what groups of streams are to be given yet, and reads at R=N after every
- * process was killed once more.
+ * reads at R from every node, reads at R=N that repair, what groups of streams are to be given yet, reads at R=N after every
+ * process was killed once more, and after wrong clocks a last write and read of each register.
  */
-export type Phase = 'work' | 'meet' | 'probe' | 'quorum' | 'repair' | 'drain' | 'restart';
+export type Phase = 'work' | 'meet' | 'probe' | 'quorum' | 'repair' | 'drain' | 'restart' | 'rewrite';
 
 /** An element, and the request that added it. */
 export interface Element {

@@ -3,6 +3,7 @@
  */
 
 import { type ByteString, equalBytes, readU48 } from '../src/base/bytes.ts';
+import { Identity } from '../src/node/shared/identity.ts';
 import { REDO_PREFIX, rowsOfNote } from '../src/replica/redo-records.ts';
 import type { Table } from '../src/ring/table.ts';
 import { isRowKey, META_PREFIX, type RowKey, rowKeyOf, rowKeySlot, rowKeyUserKey } from '../src/rows/key.ts';
@@ -47,11 +48,14 @@ export interface KeyState {
   readonly copy: Row | undefined;
   /** The greatest tombstone horizon of its partition on any disk: dead rows up to it may be gone. */
   readonly horizonMs: number;
+  /** The greatest timestamp offset on any disk. */
+  readonly offsetMs: number;
 }
 
 /** What the disks hold of keys 0 to `keys`, as registers and as counters, and of whatever else lies there. */
 export function inspectKeys(cluster: Cluster, table: Table, keys: number): KeyState[] {
   const copies = intactCopies(cluster, wantedKeys(keys));
+  const offsetMs = Math.max(0, ...cluster.present.map(inspectOffset));
   const states: KeyState[] = [];
   const inspect = (kind: KeyState['kind'], key: number, rowKey: RowKey): void => {
     const slot = rowKeySlot(rowKey);
@@ -63,7 +67,7 @@ export function inspectKeys(cluster: Cluster, table: Table, keys: number): KeySt
     });
     const horizonMs = horizonOf(cluster, table.partitionOfSlot(slot));
     const name = rowKeyUserKey(rowKey);
-    states.push({ name, kind, key, rowKey, replicas, copy: copies.get(rowKey), horizonMs });
+    states.push({ name, kind, key, rowKey, replicas, copy: copies.get(rowKey), horizonMs, offsetMs });
   };
   for (let key = 0; key < keys; key++) inspect('register', key, rowKeyOf(keyOf('read', key)));
   for (let key = 0; key < keys; key++) inspect('counter', key, rowKeyOf(keyOf('incr', key)));
@@ -108,6 +112,13 @@ function intactCopies(cluster: Cluster, rowKeys: readonly RowKey[]): Map<RowKey,
 
 function horizonOf(cluster: Cluster, partition: number): number {
   return Math.max(0, ...cluster.present.map((machine) => inspectHorizon(machine, partition)));
+}
+
+/** The timestamp offset on one disk, milliseconds. */
+export function inspectOffset({ disk }: Machine): number {
+  const identity = new Identity();
+  identity.loadOffset({ get: (key) => disk.peek(key) });
+  return identity.offset.ms;
 }
 
 /** The horizon of a partition on one disk, milliseconds. Its note is two times, the fence and the horizon. */
@@ -192,8 +203,15 @@ export function greatestFloor(floors: readonly { readonly floor: Stamp }[]): Sta
 }
 
 /** Whether a row counts as none: dead by a flush, or dead since before the horizon. */
-export function isGone(row: Row, floor: Stamp, horizonMs: number): boolean {
-  return compareRowStamp(row, floor) <= 0 || (rowTime(row) <= horizonMs && rowDeathTime(row, 0) <= horizonMs);
+export function isGone(
+  row: Row,
+  floor: Stamp,
+  { horizonMs, offsetMs }: Pick<KeyState, 'horizonMs' | 'offsetMs'>,
+): boolean {
+  return (
+    compareRowStamp(row, floor) <= 0 ||
+    (rowTime(row) <= horizonMs && rowDeathTime(row, offsetMs) <= horizonMs)
+  );
 }
 
 /**
@@ -207,7 +225,7 @@ export function differenceOf(
   damageAside: boolean,
 ): string | undefined {
   const rows = state.replicas.map(({ row }) =>
-    row === undefined || isGone(row, floor, state.horizonMs) ? undefined : row,
+    row === undefined || isGone(row, floor, state) ? undefined : row,
   );
   const damaged = !damageAside && state.replicas.some((replica) => replica.damaged);
   const counted = rows.filter((_, i) => !(damageAside && state.replicas[i]!.damaged));

@@ -12,6 +12,7 @@ import type { Policy } from '../src/coordinator/policy.ts';
 import type { PartLimits } from '../src/rows/parts.ts';
 import { type ChurnPlan, drawChurn, type PlanChange } from './churn-plan.ts';
 import type { ClockFaults } from './clock.ts';
+import { withWrongDate } from './clock-plan.ts';
 import {
   type CollectionBias,
   type CollectionRequest,
@@ -209,6 +210,7 @@ function withVariations(base: Plan): Plan {
     [0.3, withPipelines],
     [mayReadStale(base) ? 0.6 : 0.12, withSessions],
     [0.5, withNamedPolicies],
+    [base.faults.length > 0 ? 0.08 : 0, withWrongDate],
   ];
   const dial = new Prng(base.seed ^ 0x7a41);
   return variations.reduce((plan, [chance, vary]) => {

@@ -10,7 +10,7 @@
 import type { Table } from '../src/ring/table.ts';
 import type { Churn } from './churn.ts';
 import type { Cluster } from './cluster.ts';
-import { hasWildClocks, isMadeEqual } from './faults.ts';
+import { expiredBy, isMadeEqual } from './faults.ts';
 import {
   differenceOf,
   greatestFloor,
@@ -107,13 +107,13 @@ export class Recovery {
       if (status?.settled && hints > 0)
         lies.push(`${machine.id} says it is settled and holds ${hints} hints`);
     }
-    if (!settled || hasWildClocks(this.#plan)) return lies;
+    if (!settled) return lies;
     return [...lies, ...this.#differences().map((words) => `every node says it is settled, and ${words}`)];
   }
 
   #differences(): string[] {
     const floor = greatestFloor(inspectFloors(this.#cluster));
-    const wall = this.#cluster.present[0]!.clock.wall();
+    const wall = expiredBy(this.#plan, this.#cluster.present[0]!.clock.wall());
     return inspectKeys(this.#cluster, this.#cluster.topology?.read ?? this.#table, this.#plan.keys).flatMap(
       (state) => {
         const difference = differenceOf(state, floor, wall, true);
@@ -124,14 +124,12 @@ export class Recovery {
 
   /** What is not well, the cheapest questions first: the next one is asked when all before it is well. */
   #ills(): string[] {
-    // Rows stamped an hour ahead are refused until then: so long a change that moves them waits, and so does a rebuild.
-    const isWild = hasWildClocks(this.#plan);
     const questions = [
       () => this.#unready(),
-      () => (isWild ? [] : this.#unfinished()),
-      () => (isWild ? [] : this.#open()),
-      () => this.#unsure(isWild),
-      () => (!isWild && isMadeEqual(this.#plan) ? this.#differences() : []),
+      () => this.#unfinished(),
+      () => this.#open(),
+      () => this.#unsure(),
+      () => (isMadeEqual(this.#plan) ? this.#differences() : []),
     ];
     for (const ask of questions) {
       const ills = ask();
@@ -179,13 +177,15 @@ export class Recovery {
       .map(({ id, count }) => `${id} keeps ${count} open records`);
   }
 
-  /** Nodes that do not know yet whether their disks lost something, or have not got it back. */
-  #unsure(isWild: boolean): string[] {
+  /** Nodes that do not know yet whether their disks lost something, or have not got it back; and nodes that refuse writes for their clocks. */
+  #unsure(): string[] {
     for (const { id, node } of this.#cluster.present) {
-      const past = node?.status().past;
+      const { past, reasons = [] } = node?.status() ?? {};
+      const refusal = reasons.find(({ code }) => code === 'clock-doubted' || code === 'clock-set-back');
+      if (refusal !== undefined) return [refusal.what];
       // A loss that nobody told of yet begins later.
       if ((past?.unheard ?? 0) > 0) return [`${id} has not heard everybody's memory of it`];
-      if (!isWild && past?.whole === false) return [`${id} is not whole`];
+      if (past?.whole === false) return [`${id} is not whole`];
     }
     return [];
   }

@@ -33,7 +33,7 @@ import {
 } from './inspection.ts';
 import { Nemesis } from './nemesis.ts';
 import { ORACLES } from './oracles/all.ts';
-import type { Finding, RunRecord } from './oracles/oracle.ts';
+import { CLOCK_DOUBT_MS, type Finding, type RunRecord } from './oracles/oracle.ts';
 import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
 import { Recovery } from './recovery.ts';
 import { OPERATIONS } from './resp.ts';
@@ -255,6 +255,7 @@ class Run {
     leftovers.push(...this.#recovery.await(this.#schedule.now));
     this.#cluster.network.isRoomy = true;
     this.#readAll('restart');
+    this.#rewrite();
     this.#rest();
     this.#agree();
     const record: RunRecord = {
@@ -339,7 +340,6 @@ class Run {
 
   /** Requests succeed again at every node, writes too: on a key of its own. */
   #probe(): void {
-    if (hasWildClocks(this.#plan)) return;
     this.#keys++;
     const probes = this.#cluster.present.flatMap(({ index }) =>
       (['write', 'read'] as const).map((kind) => {
@@ -350,6 +350,28 @@ class Run {
       }),
     );
     if (probes.includes(undefined)) this.#cluster.faults.push('after healing no node takes requests');
+  }
+
+  /** After wrong clocks, writes every register once more and reads it at R=N. */
+  #rewrite(): void {
+    const plan = this.#plan;
+    if (!hasWildClocks(plan) || plan.siblings !== undefined) return;
+    const options = { timeoutMs: FINAL_TIMEOUT_MS, phase: 'rewrite' } as const;
+    const policy = { ...policyOfPlan(plan), r: plan.n };
+    // Beyond the skew by which an available policy may order two writes wrongly.
+    this.#advance(CLOCK_DOUBT_MS);
+    for (let key = 0; key < plan.keys; key++) {
+      this.#workload.invoke({ atMs: 0, node: this.#readerOf(key), kind: 'write', key }, options);
+      this.#waitForRequests();
+    }
+    this.#rest();
+    for (let key = 0; key < plan.keys; key++) {
+      this.#workload.invoke(
+        { atMs: 0, node: this.#readerOf(key + 1), kind: 'read', key },
+        { ...options, policy },
+      );
+      this.#waitForRequests();
+    }
   }
 
   /** Reads every key: at the plan's R from every node, or at R=N from one. */
@@ -391,7 +413,7 @@ class Run {
   /** Groups of streams are given what they were not given yet. */
   #drain(): void {
     const key = collectionKey('stream');
-    if (!this.#collections.has(key) || hasWildClocks(this.#plan)) return;
+    if (!this.#collections.has(key)) return;
     const op = collectionRead(key, this.#readerOf(key), 'drain', true);
     this.#workload.invoke(op, { timeoutMs: FINAL_TIMEOUT_MS, phase: 'drain' });
     this.#waitForRequests();
@@ -409,9 +431,8 @@ class Run {
     const seen = new Set<string>();
     let complete = false;
     let counted: number | undefined;
-    const served = !hasWildClocks(this.#plan);
     const failed = (what: string, error: CodedError) => {
-      if (served) this.#cluster.faults.push(`after healing a ${what} failed: ${error.message}`);
+      this.#cluster.faults.push(`after healing a ${what} failed: ${error.message}`);
     };
     const page = (cursor: number): void => {
       this.#cluster.input(first, (node) =>
@@ -435,7 +456,7 @@ class Run {
     );
     const deadline = this.#schedule.now + FINAL_TIMEOUT_MS * 1000;
     while ((!complete || counted === undefined) && this.#schedule.now < deadline) this.#advance(5);
-    if (!complete && served) this.#cluster.faults.push('after healing a scan did not come to its end');
+    if (!complete) this.#cluster.faults.push('after healing a scan did not come to its end');
     return { scanned: complete ? seen : undefined, counted };
   }
 

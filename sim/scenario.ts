@@ -54,7 +54,7 @@ import { BODY_TOMBSTONE, isRowIntact, isTombstone, KIND_STRING, rowValue } from 
 import { isSiblingsRow, versionsOfRow } from '../src/rows/siblings.ts';
 import { Cluster, type Machine, type SimulatedNode } from './cluster.ts';
 import { DISK_PROFILE_CALM, type DiskSnapshot } from './disk.ts';
-import { floorOn, inspectHints, inspectHorizon, isGone } from './inspection.ts';
+import { floorOn, inspectHints, inspectHorizon, inspectOffset, isGone } from './inspection.ts';
 import { OPERATIONS } from './resp.ts';
 import { NODE_FACTORY, simMembers, simTable } from './run.ts';
 import { ScenarioMembers } from './scenario-members.ts';
@@ -475,7 +475,7 @@ class Story {
     if (!isRowIntact(rowKeyOf(key), row)) return 'damaged';
     // What a flush or the horizon declared gone may lie there for a while.
     const horizonMs = inspectHorizon(machine, this.#table.partitionOfSlot(slotOf(key)));
-    if (isGone(row, floorOn(disk), horizonMs)) return 'nothing';
+    if (isGone(row, floorOn(disk), { horizonMs, offsetMs: inspectOffset(machine) })) return 'nothing';
     if (isTombstone(row)) return 'tombstone';
     if (!isSiblingsRow(row)) return byteString(rowValue(row));
     const values = versionsOf(versionsOfRow(row)).map(({ value }) => byteString(value.value));

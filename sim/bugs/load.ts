@@ -10,6 +10,7 @@ import { readFileSync } from 'node:fs';
 import { registerHooks } from 'node:module';
 import { AGREEMENT_BUGS } from './agreement.ts';
 import { CLIENT_BUGS } from './client.ts';
+import { CLOCK_BUGS } from './clocks.ts';
 import { COLLECTION_BUGS } from './collections.ts';
 import { COMMAND_BUGS } from './commands.ts';
 import { ENGINE_BUGS } from './engine.ts';
@@ -40,6 +41,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   ...AGREEMENT_BUGS,
   ...ENGINE_BUGS,
   ...CLIENT_BUGS,
+  ...CLOCK_BUGS,
   ...COMMAND_BUGS,
 ];
 

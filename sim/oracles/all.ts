@@ -13,6 +13,7 @@ import type { Oracle } from './oracle.ts';
 import { judgeOrder } from './order.ts';
 import { judgeOutcomes } from './outcomes.ts';
 import { judgeRestart } from './restart.ts';
+import { judgeRewrites } from './rewrite.ts';
 import { judgeSessions } from './sessions.ts';
 import { judgeSiblings } from './siblings.ts';
 import { judgeSnapshots } from './snapshots.ts';
@@ -34,6 +35,7 @@ export const ORACLES: readonly Oracle[] = [
   judgeOrder,
   judgeConvergence,
   judgeRestart,
+  judgeRewrites,
   judgeListing,
   judgeTopology,
   judgeBounds,

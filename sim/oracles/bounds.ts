@@ -4,7 +4,6 @@
  * goes wrong, nothing fails and every increment counts.
  */
 
-import { hasWildClocks } from '../faults.ts';
 import type { OpRecord } from '../history.ts';
 import type { Plan } from '../plan.ts';
 import { isCalm } from './calm.ts';
@@ -22,14 +21,12 @@ export function judgeBounds(run: RunRecord): Finding[] {
   for (const leftover of run.leftovers) find('bounds', leftover);
   for (const oddity of run.witness.oddities) find('dots', oddity);
   const slack = slackMs(run.plan);
-  const wild = hasWildClocks(run.plan);
   for (const op of run.history) {
     if (op.outcome === 'pending') find('bounds', `${opText(op)} was never answered`);
     if (op.answers > 1) find('bounds', `${opText(op)} was answered ${op.answers} times`);
     if (
       op.phase !== 'work' &&
       op.phase !== 'meet' &&
-      !wild &&
       op.outcome !== 'ok' &&
       op.outcome !== 'pending' &&
       op.code !== 'SIBLINGS'

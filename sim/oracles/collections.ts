@@ -16,8 +16,9 @@
 
 import { compareStamps } from '../../src/rows/row.ts';
 import { EPOCH_MS } from '../clock.ts';
+import { isDecidedByWrongClocks } from '../clock-plan.ts';
 import { familyOf, TRIMMED_TO } from '../collection-plan.ts';
-import { hasWildClocks, isMadeEqual } from '../faults.ts';
+import { isMadeEqual } from '../faults.ts';
 import { type Element, elementsText, type OpRecord } from '../history.ts';
 import { isJudgedAsRegisters } from '../plan.ts';
 import { isCalm } from './calm.ts';
@@ -76,7 +77,7 @@ class Judge {
     if (this.#isStream || this.#isList) this.#judgeOrder();
     if (this.#isSorted) this.#judgeScoreOrder();
     if (this.#isSerial) this.#judgeTakenOnce();
-    const isSeenByAll = !hasWildClocks(plan) && (plan.r + plan.w > plan.n || isMadeEqual(plan));
+    const isSeenByAll = !isDecidedByWrongClocks(plan) && (plan.r + plan.w > plan.n || isMadeEqual(plan));
     this.#run.coverage.count('collections', isSeenByAll);
     if (isSeenByAll) {
       const reads = this.#ops.filter((op) => isAtRest(op) && op.told !== undefined);

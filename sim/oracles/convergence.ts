@@ -6,22 +6,17 @@
  */
 
 import { compareStamps } from '../../src/rows/row.ts';
-import { hasWildClocks, isMadeEqual } from '../faults.ts';
+import { expiredBy, isMadeEqual } from '../faults.ts';
 import { stampText } from '../history.ts';
 import { differenceOf, type KeyState } from '../inspection.ts';
 import type { Finding, RunRecord } from './oracle.ts';
 
 export function judgeConvergence(run: RunRecord): Finding[] {
-  run.coverage.count(
-    'convergence',
-    !hasWildClocks(run.plan),
-    new Set(run.afterRepair.map(({ name }) => name)).size,
-  );
-  if (hasWildClocks(run.plan)) return [];
+  run.coverage.count('convergence', true, new Set(run.afterRepair.map(({ name }) => name)).size);
   const findings: Finding[] = [];
   const judge = (states: readonly KeyState[], damageAside: boolean, when: string): void => {
     for (const state of states) {
-      const difference = differenceOf(state, run.floor, run.scannedAtMs, damageAside);
+      const difference = differenceOf(state, run.floor, expiredBy(run.plan, run.scannedAtMs), damageAside);
       if (difference === undefined) continue;
       findings.push({ oracle: 'P3', text: `after healing ${when} the replicas differ of ${difference}` });
     }

@@ -5,7 +5,7 @@
  */
 
 import { compareRowStamp, compareStamps, isRowLive, rowStamp, type Stamp } from '../../src/rows/row.ts';
-import { hasWildClocks, isMadeEqual } from '../faults.ts';
+import { isMadeEqual } from '../faults.ts';
 import { type OpRecord, stampText } from '../history.ts';
 import { isGone } from '../inspection.ts';
 import { type Finding, opText, type RunRecord } from './oracle.ts';
@@ -19,8 +19,7 @@ export function judgeDeleted(run: RunRecord): Finding[] {
   // Under policy `siblings` no stamp is the greatest: see `siblings.ts`.
   if (run.plan.siblings !== undefined) return [];
   const deaths = deathsOf(run);
-  run.coverage.count('deleted', !hasWildClocks(run.plan), deaths.size);
-  if (hasWildClocks(run.plan)) return [];
+  run.coverage.count('deleted', true, deaths.size);
   const findings: Finding[] = judgeTaken(run);
   const converged = isMadeEqual(run.plan);
   if (converged || run.plan.r + run.plan.w > run.plan.n) findings.push(...judgeReads(run, deaths));
@@ -30,7 +29,7 @@ export function judgeDeleted(run: RunRecord): Finding[] {
     if (death === undefined) continue;
     for (const { node, row } of state.replicas) {
       if (row === undefined || compareRowStamp(row, death.stamp) >= 0) continue;
-      if (!isRowLive(row, run.scannedAtMs) || isGone(row, run.floor, state.horizonMs)) continue;
+      if (!isRowLive(row, run.scannedAtMs) || isGone(row, run.floor, state)) continue;
       findings.push({
         oracle: 'P4',
         text:

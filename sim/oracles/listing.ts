@@ -16,7 +16,7 @@ const doubtMs = 1500;
 export function judgeListing(run: RunRecord): Finding[] {
   // The first row of a key tells whether the key is there.
   const heads = run.afterRepair.filter(({ rowKey }) => rowKeyElement(rowKey) === '');
-  if (hasWildClocks(run.plan) || run.scanned === undefined || run.counted === undefined) {
+  if (run.scanned === undefined || run.counted === undefined) {
     run.coverage.count('listing', false, heads.length);
     return [];
   }
@@ -27,7 +27,12 @@ export function judgeListing(run: RunRecord): Finding[] {
     const { name, kind } = state;
     const row = greatest(state, run);
     const live = isShown(row, run);
-    if (row !== undefined && Math.abs(rowExpireAt(row) - run.scannedAtMs) < doubtMs) {
+    const expireAt = row === undefined ? 0 : rowExpireAt(row);
+    // Under wrong clocks some replicas may have stripped the value early.
+    if (
+      Math.abs(expireAt - run.scannedAtMs) < doubtMs ||
+      (expireAt > run.scannedAtMs && hasWildClocks(run.plan))
+    ) {
       doubtful++;
       continue;
     }

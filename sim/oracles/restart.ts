@@ -4,15 +4,13 @@
  */
 
 import { compareStamps, rowExpireAt, type Stamp } from '../../src/rows/row.ts';
-import { hasWildClocks } from '../faults.ts';
 import { keyOf } from '../keys.ts';
 import type { Finding, RunRecord } from './oracle.ts';
 
 export function judgeRestart(run: RunRecord): Finding[] {
   // Under policy `siblings` no stamp is the greatest: see `siblings.ts`.
   if (run.plan.siblings !== undefined) return [];
-  run.coverage.count('restart', !hasWildClocks(run.plan), run.plan.keys);
-  if (hasWildClocks(run.plan)) return [];
+  run.coverage.count('restart', true, run.plan.keys);
   const findings: Finding[] = [];
   const { stamps } = run.witness;
   const reads = run.history.filter(({ kind }) => kind === 'read');

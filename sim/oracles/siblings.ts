@@ -18,7 +18,8 @@ import { versionsOf } from '../../src/causality/version-set.ts';
 import type { Row } from '../../src/rows/row.ts';
 import { compareStamps, type Stamp } from '../../src/rows/row.ts';
 import { liveVersions, versionsOfRow } from '../../src/rows/siblings.ts';
-import { hasWildClocks, isMadeEqual } from '../faults.ts';
+import { isDecidedByWrongClocks } from '../clock-plan.ts';
+import { isMadeEqual } from '../faults.ts';
 import { idOf, type OpRecord } from '../history.ts';
 import { keyOf } from '../keys.ts';
 import { type Finding, opText, type RunRecord } from './oracle.ts';
@@ -28,8 +29,8 @@ const doubtMs = 1500;
 
 export function judgeSiblings(run: RunRecord): Finding[] {
   if (run.plan.siblings === undefined) return [];
-  run.coverage.count('siblings', !hasWildClocks(run.plan), run.plan.keys);
-  if (hasWildClocks(run.plan)) return [];
+  run.coverage.count('siblings', !isDecidedByWrongClocks(run.plan), run.plan.keys);
+  if (isDecidedByWrongClocks(run.plan)) return [];
   const family = new Family(run);
   return [
     ...judgeDisks(run, family),

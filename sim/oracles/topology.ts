@@ -5,7 +5,6 @@
  */
 
 import type { Topology } from '../../src/topology/topology.ts';
-import { hasWildClocks } from '../faults.ts';
 import type { Finding, RunRecord } from './oracle.ts';
 
 export function judgeTopology(run: RunRecord): Finding[] {
@@ -15,7 +14,6 @@ export function judgeTopology(run: RunRecord): Finding[] {
   if (first === undefined) return [];
   for (const text of run.epochsContradicted) say(text);
   // With clocks hours apart rows are refused, and a change that moves them waits: P6 and agreement are all that is asked.
-  if (hasWildClocks(run.plan)) return findings;
   const { topology } = first;
   for (const { node, topology: other } of run.topologies) {
     if (other.epoch !== topology.epoch) {

@@ -6,6 +6,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { hasWildClocks } from '../../sim/faults.ts';
 import { runnerWithBug } from '../../sim/hunts.ts';
 import { drawPlan, type Plan } from '../../sim/plan.ts';
 import { runPlan } from '../../sim/run.ts';
@@ -22,6 +23,11 @@ const mutants: readonly { bug: string; oracle: string; mayReveal: (plan: Plan) =
     bug: 'expiry-deletes-renewal',
     oracle: 'P1',
     mayReveal: ({ notifications }) => notifications !== undefined,
+  },
+  {
+    bug: 'clock-never-recovers',
+    oracle: 'bounds',
+    mayReveal: hasWildClocks,
   },
   {
     bug: 'mget-not-atomic',

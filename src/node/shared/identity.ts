@@ -58,7 +58,7 @@ interface ClockFound {
   readonly offset?: Pick<TimestampOffset, 'ms' | 'since'>;
 }
 
-function clockFound(storage: Storage): ClockFound {
+function clockFound(storage: Pick<Storage, 'get'>): ClockFound {
   const note = storage.get(clockKey);
   if (note === undefined) return { mark: markNone, damaged: false };
   const body = unsealed(note, clockBytes) ?? unsealed(note, clockWithOffsetBytes);
@@ -134,7 +134,7 @@ export class Identity {
   #generationDurable = -1;
 
   /** Reads the timestamp offset back. Call before any stored row is judged. */
-  loadOffset(storage: Storage): void {
+  loadOffset(storage: Pick<Storage, 'get'>): void {
     const { offset } = clockFound(storage);
     if (offset !== undefined) this.offset.raise(offset.ms, offset.since);
   }
