@@ -195,7 +195,12 @@ function timed<A>({ invokeOrder, returnOrder, outcome }: OpRecord, action: A): O
 }
 
 /** Strings between flushes and deletes, where some look before they write: only the search can judge them. */
-function judgeUpdates(name: string, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Verdict {
+function judgeUpdates(
+  run: RunRecord,
+  name: string,
+  ops: readonly OpRecord[],
+  flushes: readonly OpRecord[],
+): Verdict {
   if (ops.filter(({ kind, outcome }) => kind !== 'read' && isOpen(outcome)).length > unknownMax)
     return undefined;
   // Values that nobody read are all the same to the others: so the search need not try their orders.
@@ -210,13 +215,16 @@ function judgeUpdates(name: string, ops: readonly OpRecord[], flushes: readonly 
     if (kind !== 'setnx') return [asOperation(op) ?? []].flat();
     return [timed(op, { kind: 'set-if-missing', value, result: isTold ? reply === 1 : undefined })];
   });
-  if (!ops.some(isDelete)) return findingsOf(name, judgeKey(name, UPDATES, actions, undefined, placeText));
-  const verdict = judgeKey(name, UPDATES, actions, limitsWithDeletes, placeText);
+  const mayGiveUp = ops.some(
+    (op) => isDelete(op) || (op.kind === 'setnx' && op.key < (run.plan.twinned ?? 0)),
+  );
+  if (!mayGiveUp) return findingsOf(name, judgeKey(name, UPDATES, actions, undefined, placeText));
+  const verdict = judgeKey(name, UPDATES, actions, limitsOfBursts, placeText);
   return verdict.verdict === 'unknown' ? undefined : findingsOf(name, verdict);
 }
 
-/** A burst of deletes and conditional writes has too many orders to try: the search stops early, and the key is skipped. */
-const limitsWithDeletes = { ...SEARCH_LIMITS_DEFAULT, configurationsMax: 50_000 };
+/** Conditional writes among deletes, or in the burst on twins, can have too many orders to try: the search stops early, and skips the key. */
+const limitsOfBursts = { ...SEARCH_LIMITS_DEFAULT, configurationsMax: 50_000 };
 
 function findingsOf(name: string, { verdict, text }: KeyVerdict<string>): Finding[] {
   if (verdict === 'violated') return [{ oracle: 'P6', text: `the ${name} is not linearizable: ${text}` }];
@@ -344,7 +352,7 @@ function judgeKeyOfRun(
   const looks = ops.some(({ kind }) => kind === 'incr' || kind === 'setnx');
   const isExpiring = ops.some(({ kind }) => kind === 'expire');
   if (looks && isExpiring) return undefined;
-  if (looks && (flushes.length > 0 || ops.some(isDelete))) return judgeUpdates(name, ops, flushes);
+  if (looks && (flushes.length > 0 || ops.some(isDelete))) return judgeUpdates(run, name, ops, flushes);
   if (ops[0]!.kind === 'incr') {
     const fault = counterFault(ops);
     return fault === undefined ? [] : [{ oracle: 'P6', text: `${name} is not linearizable: ${fault}` }];
