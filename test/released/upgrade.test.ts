@@ -70,12 +70,15 @@ function testUpgrade(release: Release): void {
     rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
   });
 
+  /** Replicas that are compared while a busy machine keeps writing may differ each time. */
+  const settled = (): Promise<void> => load.pausedFor(() => nodes.settled());
+
   /** Stops a node, and starts it on the same data as the other release. */
   async function replace(name: string, command: readonly string[]): Promise<void> {
     await nodes.stop(name);
     nodes.spawn(name, command, founders);
     await nodes.ready(name);
-    await nodes.settled();
+    await settled();
   }
 
   async function talk(round: string): Promise<void> {
@@ -115,13 +118,13 @@ function testUpgrade(release: Release): void {
       assert.match(stderr, /a later release wrote it, and this one would misread it. Nothing was changed/);
       nodes.spawn('n1', DURE, founders);
       await nodes.ready('n1');
-      await nodes.settled();
+      await settled();
       await nodes.stop('n1');
       for (const name of ['store', 'identity.json'])
         rmSync(join(nodes.dataOf('n1'), name), { recursive: true });
       nodes.spawn('n1', installed.command, founders);
       await nodes.ready('n1');
-      await nodes.settled();
+      await settled();
       await talk('c');
       await replace('n1', DURE);
       const { stdout } = nodes.processes.get('n1')!;
@@ -139,7 +142,7 @@ function testUpgrade(release: Release): void {
       'the change has ended',
       90_000,
     );
-    await nodes.settled();
+    await settled();
     await talk('d');
   });
 
