@@ -115,7 +115,13 @@ describe('AUTH and HELLO after failed logins', () => {
   it('are paced in a pipeline, while an authenticated connection is served', () => {
     const { admin, connect, pass } = server();
     const client = connect();
-    const lines = ['auth a', 'hello 2 auth default b', 'auth nobody c', 'hello 2 auth default right bad', 'ping'];
+    const lines = [
+      'auth a',
+      'hello 2 auth default b',
+      'auth nobody c',
+      'hello 2 auth default right bad',
+      'ping',
+    ];
     const answers = lines.map((line) => client.send(line.split(' ')));
     const done = (): number => answers.filter(({ pending }) => !pending).length;
     for (let intervals = 0; intervals < 4; intervals++) {
