@@ -102,7 +102,9 @@ function registerRequest(
       return { commands: [[seen.length > 0 ? 'DURE.SET' : 'SET', key, value, ...seen]] };
     case 'expire':
       return {
-        commands: [[causal ? 'DURE.SET' : 'SET', key, value, 'PX', String(op.ttlMs ?? 100), ...seen]],
+        commands: [
+          [seen.length > 0 ? 'DURE.SET' : 'SET', key, value, 'PX', String(op.ttlMs ?? 100), ...seen],
+        ],
       };
     case 'setnx':
       return { commands: [['SETNX', key, value]], observe: observeNumber };

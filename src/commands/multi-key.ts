@@ -69,7 +69,9 @@ export function atomically({ name, keys, group, flags }: CommandSpec, byKey: Han
 
 /** Returns true if a call may share a program with its neighbours in a pipeline, because it would run as one program anyway. */
 export function mayShareProgram(call: Call): boolean {
-  return call.keys.length < 2 || (!isBlind(call) && isOneGroup(call));
+  if (call.keys.length > 1) return !isBlind(call) && isOneGroup(call);
+  // SET with an expiry is ordered as an update, but adds a sibling; a program would replace all siblings.
+  return call.command.spec.order !== 'plain-write' || policyOf(call, call.key).conflicts !== 'siblings';
 }
 
 /** MSET: it does not depend on the old values, so it can do without the coordinator. */

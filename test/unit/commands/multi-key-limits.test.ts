@@ -235,3 +235,12 @@ describe('when nodes fail', () => {
     assert.equal(client.ask('mset a{t} 1 b{t} 2'), '+OK|');
   });
 });
+
+it('SET with an expiry adds a sibling in a pipeline too', () => {
+  const { cluster, client } = scene({ policy: { r: 2, w: 2, strict: false, conflicts: 'siblings' } });
+  cluster.advance(500, 50);
+  client.ask('SET k a');
+  client.ask('GET k', 'SET k b PX 100000', 'EXISTS k', 'SET k c EX 100', 'TTL k');
+  assert.ok(client.ask('DURE.GET k').endsWith('|values|*3|$1|c|$1|b|$1|a|'));
+  cluster.finish();
+});
