@@ -115,13 +115,7 @@ describe('AUTH and HELLO after failed logins', () => {
   it('are paced in a pipeline, while an authenticated connection is served', () => {
     const { admin, connect, pass } = server();
     const client = connect();
-    const lines = [
-      'auth a',
-      'hello 2 auth default b',
-      'auth nobody c',
-      'hello 2 auth default right bad',
-      'ping',
-    ];
+    const lines = ['auth a', 'hello 2 auth default b', 'auth nobody c', 'auth right', 'ping'];
     const answers = lines.map((line) => client.send(line.split(' ')));
     const done = (): number => answers.filter(({ pending }) => !pending).length;
     for (let intervals = 0; intervals < 4; intervals++) {
@@ -131,7 +125,7 @@ describe('AUTH and HELLO after failed logins', () => {
       pass();
     }
     const codes = answers.map(({ reply }) => showReply(reply).split(/[ |]/)[0]);
-    assert.deepEqual(codes, ['-WRONGPASS', '-WRONGPASS', '-WRONGPASS', '-ERR', '+PONG']);
+    assert.deepEqual(codes, ['-WRONGPASS', '-WRONGPASS', '-WRONGPASS', '+OK', '+PONG']);
     assert.equal(client.session.blocked, false);
   });
 
