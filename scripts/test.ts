@@ -83,6 +83,7 @@ function grouped(files: readonly string[]): string[] {
 /** Minutes of work, or what few changes can break: for `npm test all`. A test that is not named here runs each time. */
 const long = [
   join('test', 'sim', 'hunts.test.ts'),
+  join('test', 'sim', 'ordinary-plans.test.ts'),
   join('test', 'sim', 'simulation.test.ts'),
   join('test', 'unit', 'resp', 'fuzz.test.ts'),
   join('test', 'released', 'halfway.test.ts'),
@@ -91,9 +92,11 @@ const long = [
   join('test', 'released', 'upgrade.test.ts'),
   ...[
     'autoscale',
+    'bin',
     'churn',
     'client-guide',
     'client-partition',
+    'clocks',
     'cluster-clients',
     'embedding-guide',
     'examples',
@@ -111,6 +114,7 @@ const long = [
     'redis-differential',
     'registers',
     'scripts-differential',
+    'tls-required',
     'tours',
     'zones',
   ].map((name) => join('test', 'integration', `${name}.test.ts`)),
