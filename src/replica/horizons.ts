@@ -20,7 +20,7 @@ import type { Storage } from '../ports/storage.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import { META_PREFIX, type RowKey, rowKeySlot } from '../rows/key.ts';
 import type { Row } from '../rows/row.ts';
-import { rowDeathTime, rowTime } from '../rows/row.ts';
+import { rowDeathTime, rowExpireAt, rowTime } from '../rows/row.ts';
 import { isSiblingsRow, withoutSettled } from '../rows/siblings.ts';
 import { storedNote } from './stored-bytes.ts';
 
@@ -210,7 +210,16 @@ export class Horizons {
     const horizon = this.#horizons[rowKeySlot(rowKey) >> this.#shift]!;
     // What was evicted was not overwritten.
     if (horizon === 0 || storage.figures().evictions > 0) return row;
+    if (held === undefined && this.#mayHaveExpiredBefore(row, horizon)) return row;
     return withoutSettled(rowKey, row, held, horizon);
+  }
+
+  /**
+   * Whether a row may have been collected as expired before the timestamp offset rose. It counts again until the horizon passes its
+   * expiry time plus the new offset, so a replica that lacks it must take it back: otherwise the replicas differ, and no horizon rises.
+   */
+  #mayHaveExpiredBefore(row: Row, horizon: number): boolean {
+    return rowTime(row) < this.#offset.since && rowExpireAt(row) !== 0 && rowDeathTime(row, 0) <= horizon;
   }
 
   /** What to do with a row that would change what is held. */

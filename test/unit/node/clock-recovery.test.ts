@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { byteString } from '../../../src/base/bytes.ts';
 import { policyFor } from '../../../src/coordinator/policy.ts';
 import { readinessOf } from '../../../src/http/health.ts';
 import type { Program } from '../../../src/node/api/api.ts';
@@ -13,8 +14,18 @@ const dayMs = 86_400_000;
 /** Horizons rise within seconds. */
 const limits = { horizonMarginMs: 2000, horizonIntervalMs: 1000 };
 
+/** Gives a collection a time to live, in milliseconds. */
+const expire: Program = {
+  keysOf: ([key]) => [byteString(key!)],
+  run(view, [key, ms]) {
+    view.collection(byteString(key!)).expireAt = view.wall + Number(byteString(ms!));
+    return 1;
+  },
+};
+const updates = new Map([...updatesWithEdit, ['expire', expire]]);
+
 function clusterOf(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ partitionCount: 16, limits, updates: updatesWithEdit, ...options });
+  const cluster = new PumpedCluster({ partitionCount: 16, limits, updates, ...options });
   cluster.advance(1000, 50);
   return cluster;
 }
@@ -200,25 +211,33 @@ test('with an offset, strings and collections expire by the wall clock', () => {
 });
 
 test('with an offset, the parts of a large collection stay until it expires by the wall clock', () => {
-  const expiring: Program = {
-    keysOf: () => ['big'],
-    run(view) {
-      view.collection('big').expireAt = view.wall + 3_600_000;
-      return 1;
-    },
-  };
-  const cluster = clusterOf({ updates: new Map([...updatesWithEdit, ['expire', expiring]]) });
+  const cluster = clusterOf();
   wrongDay(cluster);
   cluster.advance(5000, 50);
   for (let i = 0; i < 10; i++)
     edit(cluster, 'big', ...Array.from({ length: 20 }, (_, j) => `+${i}-${j}-${'x'.repeat(1000)}`));
-  assert.equal(answered(cluster, cluster.update('n1', 'big', 'expire')).error, undefined);
+  assert.equal(answered(cluster, cluster.update('n1', 'big', 'expire', ['big', '3600000'])).error, undefined);
   assert.ok(
     [...cluster.seat('n1').storage.entries.keys()].filter((key) => key.startsWith(rowKeyOf('big'))).length >
       1,
   );
   cluster.advance(45_000, 100);
   assert.match(String(edit(cluster, 'big')), /^200 /);
+  cluster.finish();
+});
+
+test('an expired collection that only one replica has collected does not keep the replicas apart', () => {
+  const cluster = clusterOf();
+  edit(cluster, 'h', '+a');
+  assert.equal(answered(cluster, cluster.update('n1', 'h', 'expire', ['h', '20000'])).error, undefined);
+  wrongDay(cluster);
+  cluster.kill('n3');
+  assert.ok(cluster.seat('n3').storage.entries.delete(rowKeyOf('h')));
+  cluster.restart('n3');
+  cluster.advance(10_000, 50);
+  const isKept = () => cluster.ids.some((id) => cluster.stored(id, 'h') !== undefined);
+  for (let i = 0; i < 70 && isKept(); i++) cluster.advance(1000, 100);
+  assert.ok(!isKept(), 'the horizon rises, and all replicas collect it');
   cluster.finish();
 });
 
