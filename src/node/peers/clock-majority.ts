@@ -35,6 +35,7 @@ export class ClockMajority {
   #knownForMs = clockKnownForMs;
   /** Our wall clock less the monotonic one when `doubted` was last decided. */
   #baseMs = 0;
+  #decidedAt = 0;
   /** Most live peers' clocks differed from ours by more than is believed, at the last heartbeat answer or step of our clock. */
   doubted = false;
 
@@ -49,14 +50,16 @@ export class ClockMajority {
     this.#knownForMs = Math.max(clockKnownForMs, clockKnownForTurns * turnMs);
   }
 
-  /** Whether our wall clock was stepped since `doubted` was last decided. */
-  hasStepped(now: number, wall: number): boolean {
+  /** Whether `doubted` must be decided again: our wall clock was stepped, or the peers that contradicted it answer no more. */
+  isOutdated(now: number, wall: number): boolean {
+    if (this.doubted && now - this.#decidedAt > this.#knownForMs) return true;
     return Math.abs(wall - now - this.#baseMs) > stepMs;
   }
 
   /** Decides whether most live members' clocks contradict ours, which shows `wall`. */
   decide(all: Iterable<Witness>, now: number, wall: number): void {
     this.#baseMs = wall - now;
+    this.#decidedAt = now;
     let live = 0;
     let far = 0;
     let offsetMs = 0;

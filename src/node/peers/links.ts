@@ -464,10 +464,10 @@ export class Links implements Liveness, MembershipActions {
     return this.#majority.doubted;
   }
 
-  /** Returns `clockDoubted`, decided again if our clock was stepped: a step is noticed before a timestamp is made from it. */
+  /** Returns `clockDoubted`, decided again if it is outdated: a step of our clock is noticed before a timestamp is made from it. */
   isClockDoubted(now: number, wall: number): boolean {
     const majority = this.#majority;
-    if (majority.hasStepped(now, wall)) majority.decide(this.#links.values(), now, wall);
+    if (majority.isOutdated(now, wall)) majority.decide(this.#links.values(), now, wall);
     return majority.doubted;
   }
 

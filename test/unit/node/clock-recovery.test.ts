@@ -161,6 +161,17 @@ test('a node whose clock jumps takes no timestamp from it, and needs no offset a
   cluster.finish();
 });
 
+test('of two nodes, the one with the right clock takes writes again once the other is stopped', () => {
+  const cluster = clusterOf({ nodes: 2, replicas: 2, policy: 'PA/EL' });
+  shift(cluster, -dayMs, ['n2']);
+  cluster.advance(1000, 50);
+  assert.equal(answered(cluster, cluster.write('n1', 'k', 'v')).error?.code, 'clock-offset');
+  cluster.kill('n2');
+  cluster.advance(11_000, 100);
+  cluster.mustWrite('n1', 'k', 'v');
+  cluster.finish();
+});
+
 test('a write that would lose against one of the wrong day is not acknowledged', () => {
   const cluster = clusterOf();
   shift(cluster, dayMs, ['n1', 'n2']);
