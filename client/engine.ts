@@ -10,7 +10,7 @@
  * - what a node said it did not do (`NOT_DONE` in `backoff.ts`), on another node, after a wait,
  *   within the budget;
  * - what may have been done (a connection lost after sending, `UNKNOWN`), if the operation is repeatable:
- *   reads always are; for writes see docs/client.md, "What is sent twice".
+ *   reads always are; for writes see docs/coding/typescript-client.md, "What is sent twice".
  */
 
 import { ErrorReply, type PushReply, type RespValue } from '../src/resp/value.ts';

@@ -9,7 +9,7 @@ export type { Outcome } from '../src/base/errors.ts';
 
 /**
  * Codes in small letters are the client's own; codes in capitals are the first word of a node's error
- * (`TRYAGAIN`, `UNKNOWN`, `SIBLINGS`, `WRONGTYPE`, …; docs/commands.md).
+ * (`TRYAGAIN`, `UNKNOWN`, `SIBLINGS`, `WRONGTYPE`, …; docs/reference/commands.md).
  */
 export type ClientErrorCode =
   /** The deadline of the call passed. */

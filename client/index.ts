@@ -1,6 +1,6 @@
 /**
  * `dure/client`: a client for Dure in TypeScript, without native code and without dependencies. Everything a
- * program needs is exported here; docs/client.md tells how to use it.
+ * program needs is exported here; docs/coding/typescript-client.md tells how to use it.
  */
 
 export type { RetryBudgetOptions } from './backoff.ts';

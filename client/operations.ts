@@ -171,7 +171,7 @@ export function publishOperation(channel: string, message: Uint8Array): Operatio
 /** Any answer that is no error. */
 function readNothing(): void {}
 
-/** A step of DURE.TRANSACT (docs/commands.md): what is expected of a key, or done to it. */
+/** A step of DURE.TRANSACT (docs/reference/commands.md): what is expected of a key, or done to it. */
 export interface RawStep {
   readonly key: string;
   readonly word:

@@ -1,6 +1,6 @@
 /**
  * What a client is told when it is made, and what holds when it is told nothing. The table in
- * docs/client.md is in the same order.
+ * docs/coding/typescript-client.md is in the same order.
  */
 
 import { REPLY_LIMITS_DEFAULT } from '../src/resp/reply-parser.ts';

@@ -37,7 +37,7 @@ export interface SpaceOptions<T> {
   readonly ttlMs?: number | undefined;
   /**
    * Whether a put or delete is sent again when it is unknown whether it was applied. Default: yes, unless it is
-   * under a strict consistency (docs/design/client.md).
+   * under a strict consistency (docs/internals/client.md).
    */
   readonly repeatWrites?: boolean | undefined;
 }

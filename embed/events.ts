@@ -9,7 +9,7 @@ export interface NodeEvents {
   failed: { readonly reason: string };
   /** Requests are sent to a member again (`live`), or no longer. */
   member: { readonly id: string; readonly live: boolean; readonly reason: string };
-  /** Something that a person must act on; docs/monitoring.md has the list. */
+  /** Something that a person must act on; docs/operating/monitoring.md has the list. */
   alarm: { readonly event: string; readonly fields: LogFields };
   /** It is closed: nothing of it is left. Told once. */
   closed: { readonly reason: string };

@@ -1,5 +1,5 @@
 /**
- * `dure`: a node of a cluster inside of an application. What a program needs is exported here; docs/embedding.md tells
+ * `dure`: a node of a cluster inside of an application. What a program needs is exported here; docs/coding/embedding.md tells
  * how to use it. The words for values, conflicts, consistency and errors are those of `dure/client`.
  */
 

@@ -9,7 +9,7 @@ import { NOT_DONE, repeatWaitMs } from '../client/backoff.ts';
 import { DureError } from '../client/errors.ts';
 import type { Outcome } from '../src/base/errors.ts';
 import { CodedError } from '../src/base/errors.ts';
-import { ERROR_WORDS, replyOfError } from '../src/commands/replies.ts';
+import { ERROR_WORDS, replyOfError } from '../src/commands/core/error-replies.ts';
 
 export type Done<T> = (error: Error | undefined, value: T) => void;
 

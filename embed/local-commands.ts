@@ -10,24 +10,24 @@ import type { WaitHand } from '../client/waits.ts';
 import { unreachable } from '../src/base/assert.ts';
 import { utf8Bytes } from '../src/base/bytes.ts';
 import { CodedError, type Outcome } from '../src/base/errors.ts';
+import type { UserBook } from '../src/commands/acl/user-registry.ts';
+import { WaitingClients } from '../src/commands/core/blocked-clients.ts';
 import {
   Call,
   type CallRunner,
   type Command,
   type CommandContext,
   findSubcommand,
-} from '../src/commands/command.ts';
-import { CommandTable } from '../src/commands/command-table.ts';
-import type { ServerFacts } from '../src/commands/facts.ts';
+} from '../src/commands/core/command.ts';
+import { CommandTable } from '../src/commands/core/command-lookup.ts';
+import { CommandError } from '../src/commands/core/error-replies.ts';
+import { storedKeysOf } from '../src/commands/core/key-specs.ts';
+import type { ScriptsContext } from '../src/commands/core/scripts-context.ts';
+import type { ServerFacts } from '../src/commands/core/server-context.ts';
+import { Session } from '../src/commands/core/session.ts';
 import { HANDLERS } from '../src/commands/handlers.ts';
-import { storedKeysOf } from '../src/commands/keys-of.ts';
-import { CommandError } from '../src/commands/replies.ts';
-import type { ScriptsContext } from '../src/commands/scripts-context.ts';
-import { Session } from '../src/commands/session.ts';
-import { Statistics } from '../src/commands/statistics.ts';
-import { COMMANDS } from '../src/commands/table.ts';
-import type { UserBook } from '../src/commands/user-book.ts';
-import { WaitingClients } from '../src/commands/waiting.ts';
+import { COMMANDS } from '../src/commands/metadata.ts';
+import { Statistics } from '../src/commands/monitoring/statistics.ts';
 import type { NodeApi, RequestOptions } from '../src/node/api/api.ts';
 import { ErrorReply, NULL_ARRAY, PackedMapReply, type RespValue } from '../src/resp/value.ts';
 import { type Done, errorOf } from './local-call.ts';

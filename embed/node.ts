@@ -23,11 +23,11 @@ import {
 } from '../client/subscription.ts';
 import { within } from '../client/within.ts';
 import { SystemClock } from '../src/adapters/clock.ts';
-import { FoldedLog } from '../src/adapters/folded-log.ts';
+import { FoldedLog } from '../src/adapters/deduplicating-log.ts';
 import { CodedError } from '../src/base/errors.ts';
 import { policyFromValue } from '../src/coordinator/policy-text.ts';
-import { type NodeProcess, type NodeProcessOptions, startNode } from '../src/main/node-process.ts';
-import { StartError } from '../src/main/start-error.ts';
+import { StartError } from '../src/main/common/start-error.ts';
+import { type NodeProcess, type NodeProcessOptions, startNode } from '../src/main/process/node-process.ts';
 import type { MemberView, NodeFigures } from '../src/node/api/api.ts';
 import type { NodeStatus } from '../src/node/api/status.ts';
 import { slotOf } from '../src/ring/slots.ts';

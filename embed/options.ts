@@ -1,6 +1,6 @@
 /**
  * What a program says when it makes a node. Everything that a node of its own process could be told is read by the
- * same grammar as its configuration file (docs/settings.md), with one difference: a member has no port for Redis
+ * same grammar as its configuration file (docs/reference/settings.md), with one difference: a member has no port for Redis
  * clients and none for HTTP unless it is given the port.
  */
 
@@ -13,9 +13,9 @@ import { checkNearCache, retryBudgetOf } from '../client/options.ts';
 import type { Resolver } from '../client/resolver.ts';
 import type { SpaceOptions } from '../client/space.ts';
 import { deadlineMsMax } from '../client/within.ts';
-import { loadConfig, type NodeConfig } from '../src/main/config.ts';
-import type { HttpConfig, LimitsConfig, StorageConfig } from '../src/main/config-schema.ts';
-import type { PeersConfig } from '../src/main/config-tls.ts';
+import { loadConfig, type NodeConfig } from '../src/main/config/config.ts';
+import type { HttpConfig, LimitsConfig, StorageConfig } from '../src/main/config/schema.ts';
+import type { PeersConfig } from '../src/main/config/tls.ts';
 import { LOG_SILENT, type Log } from '../src/ports/log.ts';
 import { DATABASE_COUNT } from '../src/ring/databases.ts';
 
@@ -94,7 +94,7 @@ export interface NodeOptions<T> {
   readonly policies?: readonly PolicyRuleOption[];
   readonly limits?: Loose<LimitsConfig>;
   readonly http?: Partial<HttpConfig>;
-  /** What the nodes know each other by, in files: see `peers` in docs/settings.md. */
+  /** What the nodes know each other by, in files: see `peers` in docs/reference/settings.md. */
   readonly peers?: Partial<PeersConfig>;
   /** Other nodes are taken in plain text, too. Default: only where there is no certificate. */
   readonly insecure?: boolean;

@@ -1,4 +1,4 @@
-/** Reads and changes keys through the HTTP API (docs/http.md), by the rules that it has for everybody. */
+/** Reads and changes keys through the HTTP API (docs/reference/http.md), by the rules that it has for everybody. */
 
 import { ask } from './asking.ts';
 import type { Say } from './words.ts';

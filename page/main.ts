@@ -4,7 +4,7 @@ import { html, render } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { durationWords } from '../src/base/words.ts';
-import type { PageLook } from '../src/main/page-look.ts';
+import type { PageLook } from '../src/main/process/cluster-overview.ts';
 import { credentials, logIn, logOut, useLook } from './asking.ts';
 import { Data } from './data.ts';
 import { Manage } from './manage.ts';

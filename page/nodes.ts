@@ -3,7 +3,7 @@
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { bytesWords, countWords, durationWords } from '../src/base/words.ts';
-import type { PageLook, PageNode } from '../src/main/page-look.ts';
+import type { PageLook, PageNode } from '../src/main/process/cluster-overview.ts';
 import type { Rates } from './rates.ts';
 import type { Say } from './words.ts';
 

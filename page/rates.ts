@@ -4,7 +4,7 @@
  */
 
 import type { ActivityAnswer } from '../src/http/api/activity.ts';
-import type { PageLook } from '../src/main/page-look.ts';
+import type { PageLook } from '../src/main/process/cluster-overview.ts';
 
 export interface NodeRates {
   readonly requests: number;

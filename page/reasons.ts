@@ -3,7 +3,7 @@
  * what to do, by its code, and the figures are taken from what the nodes say. A code that is not here is shown as they say it.
  */
 
-import type { PageLook } from '../src/main/page-look.ts';
+import type { PageLook } from '../src/main/process/cluster-overview.ts';
 
 export interface ReasonWords {
   readonly title: string;
@@ -215,7 +215,7 @@ export function figuresInKorean({
     .join(', ');
 }
 
-/** The sentence below the verdict (`src/main/status-view.ts`) in Korean. */
+/** The sentence below the verdict (`src/main/cli/status-view.ts`) in Korean. */
 export function adviceInKorean(advice: string): string {
   return advice.replace(
     /^Locks and unique numbers need policy PC\/EC \((.+?)\); the keys of (.+) have another one, .*$/,

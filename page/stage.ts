@@ -4,7 +4,7 @@
  */
 
 import type { TopologyAnswer } from '../src/http/api/topology-json.ts';
-import type { PageLook } from '../src/main/page-look.ts';
+import type { PageLook } from '../src/main/process/cluster-overview.ts';
 import { ask } from './asking.ts';
 import { placeOf } from './ring.ts';
 
@@ -17,7 +17,7 @@ interface Answer {
   readonly words: string;
 }
 
-/** As the results of a batch and of a transaction are (docs/http.md). */
+/** As the results of a batch and of a transaction are (docs/reference/http.md). */
 interface SentAnswer {
   readonly status: number;
   readonly text?: string;

@@ -1,10 +1,10 @@
 /**
- * The guided tours: the experiments of docs/consistency.md, and what happens to a node that was away. Data, but for a few
+ * The guided tours: the experiments of docs/concepts/consistency.md, and what happens to a node that was away. Data, but for a few
  * steps that measure or wait for something of their own.
  */
 
 import { durationWords } from '../src/base/words.ts';
-import type { PageLook } from '../src/main/page-look.ts';
+import type { PageLook } from '../src/main/process/cluster-overview.ts';
 import type { Stage, Treatment } from './stage.ts';
 
 /** Something that a step does. @returns what is to be shown of it; empty for nothing */

@@ -1,12 +1,12 @@
 /**
- * Guided tours: the experiments of docs/consistency.md, step by step. Each step says what it does, does it to the running
+ * Guided tours: the experiments of docs/concepts/consistency.md, step by step. Each step says what it does, does it to the running
  * cluster, and shows what came of it.
  */
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import type { PageLook } from '../src/main/page-look.ts';
+import type { PageLook } from '../src/main/process/cluster-overview.ts';
 import { Stage, type Treat } from './stage.ts';
 import { type Step, TOURS, type Tour } from './tour-list.ts';
 import type { Language, Say } from './words.ts';

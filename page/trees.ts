@@ -6,7 +6,7 @@
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { countWords, durationWords } from '../src/base/words.ts';
-import type { PageLook } from '../src/main/page-look.ts';
+import type { PageLook } from '../src/main/process/cluster-overview.ts';
 import type { Say } from './words.ts';
 
 const treesShown = 2;

@@ -7,7 +7,7 @@ import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { durationWords } from '../src/base/words.ts';
-import type { PageNode } from '../src/main/page-look.ts';
+import type { PageNode } from '../src/main/process/cluster-overview.ts';
 import { ask } from './asking.ts';
 import { Nodes } from './nodes.ts';
 import { Verdict, type ViewProps } from './overview.ts';

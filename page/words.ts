@@ -75,7 +75,7 @@ const words = {
   tours: ['Guided tours', '안내 실험'],
   toursNeed: ['They need {0} nodes.', '노드 {0}개가 필요합니다.'],
   doStep: ['Do this', '해 보기'],
-  tourEnds: ['Why it is so: docs/consistency.md', '왜 그런지: docs/consistency.md'],
+  tourEnds: ['Why it is so: docs/concepts/consistency.md', '왜 그런지: docs/concepts/consistency.md'],
   trees: ['Hash trees', '해시 트리'],
   treesWords: [
     'What replicas missed in spite of hints is found by comparing hashes: below each one that differs, its parts are compared, down to a handful of keys.',

@@ -1,12 +1,12 @@
 /**
- * The text of docs/commands.md, made from the command table, so that it says what the code knows.
+ * The text of docs/reference/commands.md, made from the command table, so that it says what the code knows.
  */
 
-import type { CommandSpec } from '../src/commands/command.ts';
-import { ERROR_WORDS } from '../src/commands/replies.ts';
-import { syntaxForPeople } from '../src/commands/syntax.ts';
-import { COMMANDS } from '../src/commands/table.ts';
-import { REDIS_VERSION } from '../src/commands/versions.ts';
+import type { CommandSpec } from '../src/commands/core/command.ts';
+import { ERROR_WORDS } from '../src/commands/core/error-replies.ts';
+import { syntaxForPeople } from '../src/commands/core/syntax.ts';
+import { REDIS_VERSION } from '../src/commands/core/versions.ts';
+import { COMMANDS } from '../src/commands/metadata.ts';
 
 const groups: readonly (readonly [group: string, title: string])[] = [
   ['string', 'Strings'],

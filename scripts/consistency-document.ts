@@ -1,5 +1,5 @@
 /**
- * The measured parts of docs/consistency.md: the tables of what each policy does while the network is cut
+ * The measured parts of docs/concepts/consistency.md: the tables of what each policy does while the network is cut
  * (`npm run presets:table`), and the transcripts of the experiments in examples/consistency
  * (`npm run consistency:doc`, which also makes the tables). Tests run the same and compare, so the page cannot
  * tell what the system does not do.
@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url';
 import { measure } from './presets/measure.ts';
 import { presetTables } from './presets/table.ts';
 
-const file = fileURLToPath(new URL('../docs/consistency.md', import.meta.url));
+const file = fileURLToPath(new URL('../docs/concepts/consistency.md', import.meta.url));
 const tablesPart = 'what each policy does: made by npm run presets:table';
 const experimentTimeoutMs = 120_000;
 
@@ -56,7 +56,7 @@ function placeOf(document: string, part: string): Place {
   const begin = `<!-- ${part} -->\n`;
   const from = document.indexOf(begin);
   const to = document.indexOf('\n<!-- end -->', from);
-  if (from < 0 || to < 0) throw new Error(`docs/consistency.md lacks the marks of "${part}"`);
+  if (from < 0 || to < 0) throw new Error(`docs/concepts/consistency.md lacks the marks of "${part}"`);
   return { from: from + begin.length, to };
 }
 

@@ -1,5 +1,5 @@
 /**
- * `npm run page:picture`: takes the picture of the page that README.md shows, `docs/page.png`. Three nodes are started and
+ * `npm run page:picture`: takes the picture of the page that README.md shows, `docs/images/page.png`. Three nodes are started and
  * used for a minute, and one of them is killed half-way.
  */
 
@@ -45,7 +45,7 @@ try {
     .getByText(/rows wait for it/)
     .waitFor();
   await delay(halfMs);
-  await page.screenshot({ path: join(import.meta.dirname, '..', 'docs', 'page.png') });
+  await page.screenshot({ path: join(import.meta.dirname, '..', 'docs', 'images', 'page.png') });
   isOver = true;
   await used;
 } finally {

@@ -1,12 +1,12 @@
 /**
- * The tables of settings in docs/settings.md and docs/autoscaling.md, made from the settings themselves, so that
+ * The tables of settings in docs/reference/settings.md and docs/operating/autoscaling.md, made from the settings themselves, so that
  * they cannot say what the code does not. `npm run settings:doc` writes them; a test checks that it was run.
  */
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { AUTOSCALE_SETTINGS } from '../src/main/autoscale/settings.ts';
-import { SETTINGS } from '../src/main/config-schema.ts';
+import { SETTINGS } from '../src/main/config/schema.ts';
 
 const begin = '<!-- settings: made by npm run settings:doc -->';
 const end = '<!-- end of settings -->';
@@ -48,11 +48,11 @@ function documentOf(name: string, table: string): SettingsDocument {
 }
 
 export function settingsPage(): SettingsDocument {
-  return documentOf('settings.md', settingsTable());
+  return documentOf('reference/settings.md', settingsTable());
 }
 
 export function autoscalingDocument(): SettingsDocument {
-  return documentOf('autoscaling.md', autoscaleTable());
+  return documentOf('operating/autoscaling.md', autoscaleTable());
 }
 
 if (import.meta.main) {

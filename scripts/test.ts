@@ -82,7 +82,7 @@ function grouped(files: readonly string[]): string[] {
 
 /** Minutes of work, or what few changes can break: for `npm test all`. A test that is not named here runs each time. */
 const long = [
-  join('test', 'sim', 'hunts.test.ts'),
+  join('test', 'sim', 'targeted-search.test.ts'),
   join('test', 'sim', 'ordinary-plans.test.ts'),
   join('test', 'sim', 'simulation.test.ts'),
   join('test', 'unit', 'resp', 'fuzz.test.ts'),

@@ -286,7 +286,7 @@ export class Cluster {
   }
 
   /**
-   * Stops the process as SIGTERM does (`src/main/drain.ts`): it takes no new requests, finishes those under way, says
+   * Stops the process as SIGTERM does (`src/main/process/drain.ts`): it takes no new requests, finishes those under way, says
    * goodbye, answers until the others heard that, and closes its storage.
    */
   stop(index: number): void {

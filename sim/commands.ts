@@ -67,7 +67,7 @@ export function requestOf(plan: Plan, op: PlanOp, record: OpRecord, context: str
 
 /**
  * How many node requests a command may make one after the other, each with its own deadline. A read of a large collection asks
- * the replicas and then the coordinator. A snapshot whose program fails makes up to four double collects (src/commands/snapshot.ts).
+ * the replicas and then the coordinator. A snapshot whose program fails makes up to four double collects (src/commands/core/snapshot.ts).
  */
 export function deadlinesOf({ kind, command, collection }: PlanOp): number {
   if (kind === 'exists' || command === 'MGET') return 10;

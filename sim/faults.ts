@@ -191,7 +191,7 @@ export function hasWildClocks(plan: { readonly faults: readonly PlanFault[] }): 
 
 /**
  * The time of expiry up to which replicas may differ in whether they still hold a row's value. Wrong clocks that agree strip values
- * early (docs/design/known-holes.md).
+ * early (docs/internals/known-limitations.md).
  */
 export function expiredBy(plan: { readonly faults: readonly PlanFault[] }, wall: number): number {
   return hasWildClocks(plan) ? Number.POSITIVE_INFINITY : wall;

@@ -15,7 +15,7 @@ export const USAGE = `npm run sim -- [options]
   --seed 17 --check-determinism
                               whether a second process gives the same run
   --churn                     in every plan members come and go; with any of the above
-  --seed 17 --bug NAME        with a planted bug (sim/bugs/), on the plans that reveal it
+  --seed 17 --bug NAME        with a planted bug (sim/mutants/), on the plans that reveal it
   --bugs                      hunts every planted bug that has such plans
   --seeds 500 --ci            what npm test runs: sweep, determinism
 

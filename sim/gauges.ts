@@ -21,7 +21,7 @@ export function overLimits(machine: Machine, plan: Plan): string[] {
   // An update counts as a waiting request, and again while its read or its write is under way. One of a collection may write any number
   // of parts.
   if (plan.parts === undefined) check('requests in flight', requestsInFlight, 2 * plan.requestsMax);
-  // The table of flights has a limit of its own (`src/node/shared/flights.ts`); queued updates come on top, each with a read, a ballot and a record.
+  // The table of flights has a limit of its own (`src/node/shared/in-flight-requests.ts`); queued updates come on top, each with a read, a ballot and a record.
   // So does the rebuild, which fetches the redo records of each partition that it compares.
   const flightsMax = (flightsFactor + 4) * plan.requestsMax + COMPARISONS_MAX;
   check('flights', requestsInFlight + writesUnsettled, flightsMax);

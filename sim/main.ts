@@ -1,6 +1,6 @@
 /**
  * The simulator's command line.
- * `npm run sim -- --help` lists what it takes (`flags.ts`); planted bugs are hunted by test/sim/hunts.test.ts.
+ * `npm run sim -- --help` lists what it takes (`flags.ts`); planted bugs are hunted by test/sim/targeted-search.test.ts.
  *
  * The exit code is 1 if anything failed. This file and `sweep.ts` alone of `sim/` look at the real clock,
  * and only to show progress.
@@ -12,13 +12,13 @@ import { availableParallelism } from 'node:os';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { crc32 as platformCrc32 } from 'node:zlib';
 import { accelerateCrc32 } from '../src/base/crc32.ts';
-import { bugNamed } from './bugs/load.ts';
 import { type Flags, readFlags, USAGE, UsageError } from './flags.ts';
-import { HUNTS, hunt, huntOf, runnerWithBug } from './hunts.ts';
+import { bugNamed } from './mutants/load.ts';
 import { churnBias, drawPlan, type Plan, readPlan, writePlan } from './plan.ts';
 import { type RunResult, runPlan } from './run.ts';
 import { shrinkPlan } from './shrink.ts';
 import { type SeedOutcome, SweepTally, sweepInWorkers } from './sweep.ts';
+import { HUNTS, hunt, huntOf, runnerWithBug } from './targeted-search.ts';
 
 const flags = flagsOrEnd();
 
@@ -192,7 +192,7 @@ async function huntAll(): Promise<number> {
     if (caughtBy !== undefined) say(`    ${finding}`);
     if (falseAlarms.length === 0) continue;
     say(`    FALSE ALARM: without the bug these seeds of its plans fail: ${falseAlarms.join(' ')}`);
-    say(`    replay: the plans of ${one.bug} in sim/hunts.ts`);
+    say(`    replay: the plans of ${one.bug} in sim/targeted-search.ts`);
   }
   return failed;
 }

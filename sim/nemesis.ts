@@ -222,7 +222,7 @@ export class Nemesis {
 
   /**
    * Puts the older copy back. Where it lacks only the last moments, the process is just killed: nobody could notice such
-   * a loss, as the limits in docs/design/lost-disks.md say.
+   * a loss, as the limits in docs/internals/lost-disks.md say.
    */
   #restore(fault: PlanFault): void {
     const { files, isOutdated } = this.#copies.get(fault)!;

@@ -318,7 +318,7 @@ function nearChanges(prng: Prng, faults: PlanFault[], changes: readonly PlanChan
 
 /**
  * So many machines may forget what they acknowledged: they forget their votes too, and the others must be a majority of
- * those that vote on the topology, or nothing can be changed any more (docs/design/topology.md).
+ * those that vote on the topology, or nothing can be changed any more (docs/internals/topology.md).
  */
 function silentMost(nodes: number, churn: ChurnPlan | undefined): number {
   if (churn === undefined) return nodes;

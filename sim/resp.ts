@@ -6,11 +6,11 @@
 
 import { unreachable } from '../src/base/assert.ts';
 import { byteString, bytesOf } from '../src/base/bytes.ts';
-import { Dispatcher } from '../src/commands/dispatch.ts';
-import type { ServerFacts } from '../src/commands/facts.ts';
+import type { ScriptsContext } from '../src/commands/core/scripts-context.ts';
+import type { ServerFacts } from '../src/commands/core/server-context.ts';
+import { Session } from '../src/commands/core/session.ts';
+import { Dispatcher } from '../src/commands/dispatcher.ts';
 import { operationsOf } from '../src/commands/operations.ts';
-import type { ScriptsContext } from '../src/commands/scripts-context.ts';
-import { Session } from '../src/commands/session.ts';
 import type { NodeApi } from '../src/node/api/api.ts';
 import {
   DoubleReply,

@@ -8,7 +8,7 @@
  */
 
 import type { CodedError } from '../src/base/errors.ts';
-import { eventsOf } from '../src/commands/key-events.ts';
+import { eventsOf } from '../src/commands/strings/events.ts';
 import { PolicyTable } from '../src/coordinator/policy.ts';
 import { eventClassesOf } from '../src/node/api/events.ts';
 import { type Member, NODE_LIMITS_DEFAULT, type NodeOptions } from '../src/node/api/options.ts';

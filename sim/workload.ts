@@ -7,7 +7,7 @@
 
 import { bytesOfBase64Url } from '../src/base/base64.ts';
 import { bytesOf } from '../src/base/bytes.ts';
-import { replyOfError } from '../src/commands/replies.ts';
+import { replyOfError } from '../src/commands/core/error-replies.ts';
 import type { Policy } from '../src/coordinator/policy.ts';
 import { ErrorReply } from '../src/resp/value.ts';
 import { KIND_TOMBSTONE } from '../src/rows/row.ts';

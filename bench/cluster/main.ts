@@ -2,7 +2,7 @@
  * The cluster benchmark: Dure beside Redis, etcd and a bare Node.js program, on this machine, now.
  *
  * `npm run bench -- [--rows 1,4] [--rounds N] [--seconds S] [--quick] [--json FILE] [--profile] …`
- * (`--help` lists the options; docs/benchmarks.md says how to read what it prints.)
+ * (`--help` lists the options; docs/reference/benchmarks.md says how to read what it prints.)
  *
  * The systems of a scene are up at the same time, and get the same load one after the other, round after round: A B C,
  * C B A, … While one is measured the others have no clients and do nothing but their heartbeats; what that took is

@@ -11,7 +11,7 @@ import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { Prng } from '../../src/base/prng.ts';
-import { allocateYoung } from '../../src/main/collector.ts';
+import { allocateYoung } from '../../src/main/process/gc-tuning.ts';
 import type { NodeId } from '../../src/ports/transport.ts';
 
 const own = fileURLToPath(new URL('../..', import.meta.url));
@@ -78,11 +78,11 @@ async function clusterOf(source: string): Promise<Run> {
     'test/support/fake-facts.ts',
   )) as typeof import('../../test/support/fake-facts.ts');
   const { Dispatcher } = (await load(
-    'src/commands/dispatch.ts',
-  )) as typeof import('../../src/commands/dispatch.ts');
+    'src/commands/dispatcher.ts',
+  )) as typeof import('../../src/commands/dispatcher.ts');
   const { MemoryStorage } = (await load(
-    'src/adapters/storage-memory.ts',
-  )) as typeof import('../../src/adapters/storage-memory.ts');
+    'src/adapters/storage/memory-storage.ts',
+  )) as typeof import('../../src/adapters/storage/memory-storage.ts');
 
   const clock = { wall: () => Date.now(), monotonic: () => performance.now() };
   const members = ids.map((id) => ({

@@ -8,7 +8,7 @@
 
 import { SystemClock } from '../../src/adapters/clock.ts';
 import { SecureRandom } from '../../src/adapters/random.ts';
-import { MemoryStorage } from '../../src/adapters/storage-memory.ts';
+import { MemoryStorage } from '../../src/adapters/storage/memory-storage.ts';
 import { bytesOf } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { HashForest } from '../../src/merkle/hash-forest.ts';

@@ -6,10 +6,10 @@
 import { join } from 'node:path';
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
 import zlib from 'node:zlib';
-import { DiskStorage } from '../../src/adapters/storage-disk.ts';
+import { DiskStorage } from '../../src/adapters/storage/disk-storage.ts';
 import { accelerateCrc32 } from '../../src/base/crc32.ts';
 import { Prng } from '../../src/base/prng.ts';
-import { Dispatcher } from '../../src/commands/dispatch.ts';
+import { Dispatcher } from '../../src/commands/dispatcher.ts';
 import { PolicyTable, policyFor } from '../../src/coordinator/policy.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
 import { Node } from '../../src/node/node.ts';

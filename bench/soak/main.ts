@@ -3,7 +3,7 @@
  * noted how fast that goes, and what the node takes of memory and disk. What grows with time shows in the picture. A run that ends
  * early says why, and draws what it has.
  *
- * `npx node bench/soak/main.ts [--minutes 60] [--keys 300000] [--value-bytes 1024] [--connections 64] [--chart docs/soak.svg]`
+ * `npx node bench/soak/main.ts [--minutes 60] [--keys 300000] [--value-bytes 1024] [--connections 64] [--chart docs/images/soak.svg]`
  */
 
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -14,7 +14,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs, promisify } from 'node:util';
-import { makeAuthority, makeKey, signNode } from '../../src/adapters/authority.ts';
+import { makeAuthority, makeKey, signNode } from '../../src/adapters/net/certificate-authority.ts';
 import { startNodes } from '../cluster/dure-nodes.ts';
 import { cpuTime, endAll, endStarted, freePort, type Started, start } from '../cluster/processes.ts';
 

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus: "What to alert on" in docs/monitoring.md says why, and what to do.
+# Alert rules for Prometheus: "What to alert on" in docs/operating/monitoring.md says why, and what to do.
 # severity "page" is to wake somebody; "ticket" can wait for the morning.
 #
 # The labels cluster, namespace and job together identify a Dure cluster, and every aggregation keeps them. Any of them

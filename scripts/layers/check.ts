@@ -267,7 +267,7 @@ function checkPackage(specifier: string, line: number, report: Report): void {
     report('error', 'pure-import', line, `a pure layer imports \`${specifier}\` of Node.js: ${advice}`);
   } else if (!PURE_PACKAGES.has(name)) {
     const advice =
-      'write it, move it above layer 5, or say in a note of docs/design/ why it does no IO and allow it';
+      'write it, move it above layer 5, or say in a note of docs/internals/ why it does no IO and allow it';
     report('error', 'pure-import', line, `a pure layer imports the package \`${name}\`: ${advice}`);
   }
 }

@@ -1,4 +1,4 @@
-/** The measured behaviour of policies during and after a cut, as tables for docs/consistency.md. */
+/** The measured behaviour of policies during and after a cut, as tables for docs/concepts/consistency.md. */
 
 import { type Measured, type Outcome, POLICIES, SITUATIONS, type Situation } from './measure.ts';
 

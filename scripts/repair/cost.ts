@@ -5,7 +5,7 @@
 
 import { SystemClock } from '../../src/adapters/clock.ts';
 import { SecureRandom } from '../../src/adapters/random.ts';
-import { MemoryStorage } from '../../src/adapters/storage-memory.ts';
+import { MemoryStorage } from '../../src/adapters/storage/memory-storage.ts';
 import { Prng } from '../../src/base/prng.ts';
 import type { Storage } from '../../src/ports/storage.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
@@ -32,7 +32,7 @@ const batchRows = 1000;
 const partitionCount = 1024;
 /** Rows are stamped within so long, and newer versions of them so much later. */
 const timesMs = 400_000;
-/** As the rounds do (`src/node/repair/peer-book.ts`). */
+/** As the rounds do (`src/node/repair/peer-state.ts`). */
 const stretch = 256;
 
 /** Two replicas with `rows` rows of `valueBytes` bytes, which differ in `differences` of them. */

@@ -56,13 +56,13 @@ function isQuorumMissing({ requestTimeoutMs }: Plan, op: OpRecord): boolean {
   return isInTime && (op.code === 'TRYAGAIN' || op.code === 'UNKNOWN');
 }
 
-/** Where W=N a flush needs a newcomer too, which may not have started yet: docs/design/known-holes.md. */
+/** Where W=N a flush needs a newcomer too, which may not have started yet: docs/internals/known-limitations.md. */
 function isFlushWaiting(plan: Plan, op: OpRecord): boolean {
   if (op.kind !== 'flush' || !isQuorumMissing(plan, op)) return false;
   return plan.churn?.changes.some(({ kind }) => kind === 'join') === true;
 }
 
-/** A strict write that meets both a flush and another epoch may be left in doubt, and so may the flush: docs/design/strict.md. */
+/** A strict write that meets both a flush and another epoch may be left in doubt, and so may the flush: docs/internals/consensus.md. */
 function isInDoubtByFlush({ plan, history }: RunRecord, op: OpRecord): boolean {
   if (!plan.strict || plan.churn === undefined || op.outcome !== 'unknown' || !isQuorumMissing(plan, op))
     return false;
@@ -87,7 +87,7 @@ function judgeCalm(run: RunRecord): Finding[] {
     }
     if (op.kind === 'incr') increments.set(op.key, [...(increments.get(op.key) ?? []), op]);
   }
-  // Where the first owner changes, two may coordinate one key for a moment: docs/guarantees.md.
+  // Where the first owner changes, two may coordinate one key for a moment: docs/concepts/guarantees.md.
   if (run.plan.churn !== undefined || run.history.some((op) => op.kind === 'flush')) return findings;
   for (const [key, ops] of increments) {
     const replies = new Set(ops.map((op) => op.reply));

@@ -10,7 +10,7 @@ import { RENEWAL_GAP_MS } from '../session-plan.ts';
 import { isCalm } from './calm.ts';
 import { CLOCK_DOUBT_MS, type Finding, mayHaveApplied, opText, type RunRecord, wallOf } from './oracle.ts';
 
-/** An `expired` event comes within so long after the time of expiry, milliseconds: docs/publish-subscribe.md. */
+/** An `expired` event comes within so long after the time of expiry, milliseconds: docs/coding/publish-subscribe.md. */
 const eventWithinMs = 1000;
 
 export function judgeSessions(run: RunRecord): Finding[] {

@@ -2,7 +2,7 @@
  * Coded errors: what the world did, in a form a caller can act on.
  *
  * Each error has a stable `code`, an `outcome` (what it means for the data, promise P2 of
- * docs/guarantees.md) and a message that says what happened and what to do. The three outcomes:
+ * docs/concepts/guarantees.md) and a message that says what happened and what to do. The three outcomes:
  *
  * - `fail`: the operation was not applied and never will be; it is safe to send it again.
  * - `unknown`: it may have been applied, or may be later; reading the key tells.

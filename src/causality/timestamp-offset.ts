@@ -4,7 +4,7 @@
  * Timestamps never go back, but wall clocks do. After the clocks were a day ahead and have been corrected, the cluster adds a day to the
  * wall clock whenever it issues or checks a timestamp. New writes then win over the writes of the wrong day, and timestamps keep
  * advancing in real time. Expiry times stay wall times. The offset only rises, so nodes agree on it by taking the greatest
- * (`docs/design/clocks.md`).
+ * (`docs/internals/clocks.md`).
  */
 
 /** A thousand years. A timestamp has 48 bits of milliseconds, which last for 8,900. */

@@ -22,7 +22,10 @@ import type { RespValue } from '../resp/value.ts';
 import { databasePrefix } from '../ring/databases.ts';
 import { isSameChange } from '../rows/context.ts';
 import { Account, OWNER } from '../users/account.ts';
-import { Rights } from '../users/rights.ts';
+import { Rights } from '../users/permissions.ts';
+import { DenialLog } from './acl/denial-log.ts';
+import { isPermittedInScript, refusalInScript } from './acl/permission.ts';
+import type { UserBook } from './acl/user-registry.ts';
 import {
   Call,
   type CallRunner,
@@ -30,38 +33,35 @@ import {
   type CommandContext,
   findSubcommand,
   type Handler,
-} from './command.ts';
-import { CommandTable } from './command-table.ts';
-import { DenialLog } from './denial-log.ts';
-import type { ServerFacts } from './facts.ts';
-import { FILL, FILL_PROGRAM } from './fill.ts';
+} from './core/command.ts';
+import { CommandTable } from './core/command-lookup.ts';
+import { CommandError, errorReply, replyOfError } from './core/error-replies.ts';
+import { storedKeysOf } from './core/key-specs.ts';
+import { type Published, valueOfPublished } from './core/outbox.ts';
+import type { ScriptsContext } from './core/scripts-context.ts';
+import type { ServerFacts } from './core/server-context.ts';
+import { Session } from './core/session.ts';
 import { HANDLERS } from './handlers.ts';
-import { HYPERLOGLOG, HYPERLOGLOG_PROGRAM } from './hyperloglogs.ts';
-import { storedKeysOf } from './keys-of.ts';
-import { LibraryBook } from './libraries.ts';
-import { type Published, valueOfPublished } from './outbox.ts';
-import { isPermittedInScript, refusalInScript } from './permission.ts';
-import { CommandError, errorReply, replyOfError } from './replies.ts';
-import { type CallerRights, NO_CLIENT } from './script-caller.ts';
-import { decodeScript, encodeScriptResult, SCRIPT_PROGRAM } from './script-codec.ts';
-import { runScript } from './script-program.ts';
-import { needsServer } from './script-server.ts';
-import type { ScriptsContext } from './scripts-context.ts';
-import { Session } from './session.ts';
-import { STORE_LIST, STORE_LIST_PROGRAM } from './sort.ts';
-import { Statistics } from './statistics.ts';
-import { COMMANDS } from './table.ts';
-import { type CommandRunner, TRANSACT_PROGRAM, transactProgram } from './transact.ts';
+import { HYPERLOGLOG, HYPERLOGLOG_PROGRAM } from './hyperloglog/commands.ts';
+import { FILL, FILL_PROGRAM } from './keys/fill.ts';
+import { STORE_LIST, STORE_LIST_PROGRAM } from './keys/sort.ts';
+import { COMMANDS } from './metadata.ts';
+import { Statistics } from './monitoring/statistics.ts';
+import { type CallerRights, NO_CLIENT } from './scripting/caller.ts';
+import { decodeScript, encodeScriptResult, SCRIPT_PROGRAM } from './scripting/codec.ts';
+import { LibraryBook } from './scripting/libraries.ts';
+import { runScript } from './scripting/runner.ts';
+import { needsServer } from './scripting/server-commands.ts';
+import { UPDATES } from './strings/updates.ts';
 import {
   decodeTransaction,
   EXEC_PROGRAM,
   isWatched,
   ReplyList,
   type WatchedKey,
-} from './transaction-codec.ts';
-import { UPDATES } from './updates.ts';
-import type { UserBook } from './user-book.ts';
-import { ViewData } from './view-data.ts';
+} from './transactions/codec.ts';
+import { type CommandRunner, TRANSACT_PROGRAM, transactProgram } from './transactions/conditional-batch.ts';
+import { ViewData } from './transactions/view-data.ts';
 
 /** Programs that commands ask for, in a transaction or script too. */
 const ofCommands: ReadonlyMap<string, Program> = new Map([

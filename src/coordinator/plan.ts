@@ -4,7 +4,7 @@
  * A plan is an immutable snapshot, stamped with the topology epoch and shared by all requests for the
  * partition until a member's liveness or the table changes; then all are made anew.
  *
- * While a change moves the partition there are two lists of owners (docs/design/topology.md). Reads ask the
+ * While a change moves the partition there are two lists of owners (docs/internals/topology.md). Reads ask the
  * one; what is written must reach W of the one and W of the other, where a node on both counts for both. So a
  * plan has the owners of both in one row, `targets`, and says by a bit each who is on which list.
  */

@@ -34,7 +34,7 @@ export interface Policy {
 
 export type PolicyPreset = 'PA/EL' | 'PA/EC' | 'PC/EL' | 'PC/EC';
 
-/** The presets of docs/guarantees.md, for N = 3. */
+/** The presets of docs/concepts/guarantees.md, for N = 3. */
 export const POLICY_PRESETS: Readonly<Record<PolicyPreset, Policy>> = {
   'PA/EL': { r: 1, w: 1, strict: false },
   'PA/EC': { r: 2, w: 2, strict: false },

@@ -6,8 +6,8 @@
 import type { ByteString } from '../base/bytes.ts';
 import type { TreeInfo, ValueFileInfo } from './manifest.ts';
 import { PrefixCounts, prefixOf } from './prefix.ts';
-import type { TableInfo } from './table.ts';
-import type { TableRow } from './table-row.ts';
+import type { TableInfo } from './sstable.ts';
+import type { TableRow } from './sstable-row.ts';
 
 export class Balance {
   readonly #before: TreeInfo;

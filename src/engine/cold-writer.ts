@@ -8,8 +8,8 @@ import type { Job } from './job.ts';
 import { LOG_ROW_BYTES, logRowBytes, VALUE_BYTES_BESIDE, writeLogRow } from './log-format.ts';
 import type { ValueFileInfo } from './manifest.ts';
 import { RunWriter } from './run-writer.ts';
-import type { TableInfo } from './table.ts';
-import type { ValuePlace } from './table-row.ts';
+import type { TableInfo } from './sstable.ts';
+import type { ValuePlace } from './sstable-row.ts';
 import type { Compression } from './value-file.ts';
 
 const blockBytes = 16 * 1024;

@@ -4,8 +4,8 @@ import { assert } from '../base/assert.ts';
 import { CodedError } from '../base/errors.ts';
 import { logRowsOf } from './full-log.ts';
 import type { Job } from './job.ts';
+import type { Tree } from './lsm-tree.ts';
 import type { LogInMemory } from './recovery.ts';
-import type { Tree } from './tree.ts';
 import type { Ending, JobWorker, Task, Work } from './worker-port.ts';
 
 export interface DispatcherOptions {

@@ -3,7 +3,7 @@
 import type { FileMaker } from './file-output.ts';
 import type { TreeInfo } from './manifest.ts';
 import type { OpenTables } from './open-tables.ts';
-import type { TableHost } from './table.ts';
+import type { TableHost } from './sstable.ts';
 import type { Compression } from './value-file.ts';
 
 export interface JobContext {

@@ -13,9 +13,9 @@ import { ColdWriter } from './cold-writer.ts';
 import { FileMaker } from './file-output.ts';
 import type { IsCounted } from './flush.ts';
 import type { Job } from './job.ts';
+import type { Tree } from './lsm-tree.ts';
 import { after } from './reader.ts';
 import { openStore } from './recovery.ts';
-import type { Tree } from './tree.ts';
 import type { Compression } from './value-file.ts';
 
 export interface LoadOptions {

@@ -18,7 +18,7 @@ import { fileName } from './file-output.ts';
 import { FRAME_HEAD_BYTES, FRAME_KIND, FrameWalk, frameBytes, saltOf, sealFrame } from './frame.ts';
 import type { Job } from './job.ts';
 import { type PlainCounts, PrefixCounts } from './prefix.ts';
-import type { DamagedBlock, TableInfo } from './table.ts';
+import type { DamagedBlock, TableInfo } from './sstable.ts';
 
 /** A run: tables in key order, of which keys below `from` do not count. */
 export interface RunInfo {

@@ -5,7 +5,7 @@ import type { Disk } from '../ports/disk.ts';
 import { type Job, READ_COST } from './job.ts';
 import type { RunInfo } from './manifest.ts';
 import { Run } from './run.ts';
-import { type DamagedBlock, Table, type TableHost, type TableInfo } from './table.ts';
+import { type DamagedBlock, Table, type TableHost, type TableInfo } from './sstable.ts';
 
 export class OpenTables {
   readonly #disk: Disk;

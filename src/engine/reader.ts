@@ -4,9 +4,9 @@ import { BYTES_EMPTY, type ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { RangeQuery, StorageEntry } from '../ports/storage.ts';
 import { type Direction, nextCursor } from './cursor.ts';
+import type { Tree } from './lsm-tree.ts';
 import { MemoryCursor, type Memtable } from './memtable.ts';
 import type { RunCursor } from './run.ts';
-import type { Tree } from './tree.ts';
 
 /**
  * Entries of a stretch in order, the first or with `backward` the last ones of it. A value that is damaged is given as no bytes, so

@@ -15,9 +15,9 @@ import { type FileType, fileName, fileNumberFrom, parseFileName } from './file-o
 import { FRAME_HEAD_BYTES, FRAME_KIND, FrameWalk, PIECE_BYTES_MIN, readPart, saltOf } from './frame.ts';
 import type { Job } from './job.ts';
 import { LOG_BEGIN, type LogEnd, type LogHead, readLogHead, readLogRows } from './log-format.ts';
+import { Tree, type TreeOptions, type TreeState } from './lsm-tree.ts';
 import { ManifestFiles } from './manifest.ts';
 import { Memtable } from './memtable.ts';
-import { Tree, type TreeOptions, type TreeState } from './tree.ts';
 
 /** A log whose rows are in memory. */
 export interface LogInMemory {

@@ -6,9 +6,9 @@
 import type { RowCount } from '../ports/storage.ts';
 import type { IsCounted } from './flush.ts';
 import { type Job, READ_COST } from './job.ts';
+import type { Tree } from './lsm-tree.ts';
 import type { Memtable } from './memtable.ts';
 import { prefixOf } from './prefix.ts';
-import type { Tree } from './tree.ts';
 
 /** So many rows in memory are looked at, in all tables, for an estimate of what the others add. */
 const sampleRows = 100;

@@ -3,9 +3,9 @@
 import type { ByteString } from '../base/bytes.ts';
 import type { FileMaker } from './file-output.ts';
 import type { Job } from './job.ts';
-import type { TableInfo } from './table.ts';
-import type { ValuePlace } from './table-row.ts';
-import { TableWriter } from './table-writer.ts';
+import type { TableInfo } from './sstable.ts';
+import type { ValuePlace } from './sstable-row.ts';
+import { TableWriter } from './sstable-writer.ts';
 
 export class RunWriter {
   readonly #files: FileMaker;

@@ -9,8 +9,8 @@ import type { Cursor, Direction } from './cursor.ts';
 import type { RunInfo } from './manifest.ts';
 import { countUpTo } from './ordered-keys.ts';
 import { PassingBlock } from './passing-block.ts';
-import type { Table } from './table.ts';
-import { BLOCK_EMPTY, rowCountOf, rowStart, rowsBelow, TableRow } from './table-row.ts';
+import type { Table } from './sstable.ts';
+import { BLOCK_EMPTY, rowCountOf, rowStart, rowsBelow, TableRow } from './sstable-row.ts';
 
 export class Run {
   readonly tables: readonly Table[];

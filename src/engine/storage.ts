@@ -1,5 +1,5 @@
 /**
- * The storage engine: a log-structured tree of keys behind the storage port. `docs/design/engine.md` tells how it works.
+ * The storage engine: a log-structured tree of keys behind the storage port. `docs/internals/storage-engine.md` tells how it works.
  *
  * A write goes to the commit log and to a table in memory. When the log is full, its rows are flushed to the tree; runs of the tree
  * are merged, and files with many dead values are cleaned. The worker does that, and writes are slowed when it falls behind.
@@ -22,23 +22,23 @@ import type {
   StorageFigures,
   StorageWrite,
 } from '../ports/storage.ts';
-import { CommitLog } from './commit-log.ts';
+import { largeLogs, nextCleaning, nextMerge, runsMax, spaceTargets } from './compaction-policy.ts';
 import type { Direction } from './cursor.ts';
 import { Dispatcher } from './dispatcher.ts';
 import type { IsCounted } from './flush.ts';
 import { type Job, JobRunner } from './job.ts';
 import { LOG_ROW_BYTES, type LogEnd } from './log-format.ts';
+import type { Tree } from './lsm-tree.ts';
 import { type LogMemory, Memtable } from './memtable.ts';
-import { Pace } from './pace.ts';
-import { largeLogs, nextCleaning, nextMerge, runsMax, spaceTargets } from './policy.ts';
 import { readEntries } from './reader.ts';
 import { type LogInMemory, openStore } from './recovery.ts';
 import { RowCache } from './row-cache.ts';
 import { countRows, settleCounts } from './row-count.ts';
-import type { Tree } from './tree.ts';
 import type { Compression } from './value-file.ts';
 import { LocalWorker } from './worker.ts';
 import type { JobWorker, Work } from './worker-port.ts';
+import { CommitLog } from './write-ahead-log.ts';
+import { Pace } from './write-throttle.ts';
 
 const mebibyte = 1024 * 1024;
 

@@ -7,7 +7,7 @@ import { type Cache, cacheBaseOfFile } from './cache.ts';
 import { readFrame, saltOf } from './frame.ts';
 import type { ValueFileInfo } from './manifest.ts';
 import { PassingBlock } from './passing-block.ts';
-import type { ValuePlace } from './table-row.ts';
+import type { ValuePlace } from './sstable-row.ts';
 
 /** Packs blocks of values. What it gives must tell by itself how to unpack it. */
 export interface Compression {

@@ -7,10 +7,10 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import type { ErrorCode } from '../base/errors.ts';
+import type { MergeWindow } from './compaction.ts';
 import type { LogEnd } from './log-format.ts';
 import type { TreeInfo, ValueFileInfo } from './manifest.ts';
-import type { MergeWindow } from './merge.ts';
-import type { DamagedBlock } from './table.ts';
+import type { DamagedBlock } from './sstable.ts';
 
 export interface JobWorker {
   /** Begins a task; the one before it has ended. Reports come on later turns, in order, and the last is an `Ending`. */

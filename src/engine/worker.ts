@@ -1,13 +1,13 @@
 /**
  * The worker on the thread it is made on: carries out tasks in small pieces on later turns. A worker thread runs this too
- * (`src/adapters/engine-thread.ts`), so the simulation steps through the same jobs and the same messages.
+ * (`src/adapters/storage/engine-thread.ts`), so the simulation steps through the same jobs and the same messages.
  */
 
 import { assert } from '../base/assert.ts';
 import { CodedError } from '../base/errors.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import { Cache } from './cache.ts';
-import { clean } from './clean.ts';
+import { merge } from './compaction.ts';
 import { FileMaker, fileName } from './file-output.ts';
 import { flush, type IsCounted } from './flush.ts';
 import { memtableOf, readFullLog } from './full-log.ts';
@@ -16,11 +16,11 @@ import type { JobContext } from './job-context.ts';
 import type { LogEnd } from './log-format.ts';
 import { valueFileName } from './manifest.ts';
 import type { Memtable } from './memtable.ts';
-import { merge } from './merge.ts';
 import { OpenTables } from './open-tables.ts';
-import type { TableHost } from './table.ts';
-import { TABLE_BLOCK_BYTES } from './table-row.ts';
+import type { TableHost } from './sstable.ts';
+import { TABLE_BLOCK_BYTES } from './sstable-row.ts';
 import { type Compression, ValueFile } from './value-file.ts';
+import { clean } from './value-log-gc.ts';
 import type { Ending, JobWorker, Report, Task } from './worker-port.ts';
 
 export interface LocalWorkerOptions {

@@ -7,7 +7,7 @@ import type { NodeStatus, StatusReason } from '../node/api/status.ts';
 import { verdictOf } from '../node/api/verdict.ts';
 import type { PeerTlsView } from './api/join-tokens.ts';
 
-/** See `Validity` in `src/adapters/certificate-chain.ts`. */
+/** See `Validity` in `src/adapters/net/certificate-chain.ts`. */
 export interface ValidityView {
   readonly role: 'leaf' | 'intermediate' | 'authority';
   readonly subject: string;

@@ -23,6 +23,7 @@ import Fastify, { type FastifyInstance } from 'fastify';
 import type { Log } from '../ports/log.ts';
 import { memberState } from '../topology/member-state.ts';
 import type { ActivitySources } from './api/activity.ts';
+import { Reception } from './api/authentication.ts';
 import { addVary, allowReading, answerPreflight, isPreflight } from './api/cors.ts';
 import {
   addDataApi,
@@ -35,7 +36,6 @@ import {
 import { Guard } from './api/guard.ts';
 import { rewriteKeyUrl, splitUrl } from './api/key.ts';
 import { Problem } from './api/problem.ts';
-import { Reception } from './api/reception.ts';
 import { TIMEOUT_MS_MAX } from './api/schemas.ts';
 import type { Commands } from './api/user-node.ts';
 import { BrokenInput } from './broken-input.ts';
@@ -45,8 +45,8 @@ import { readinessOf } from './health.ts';
 import { withoutKeyNames } from './key-names.ts';
 import { KEEP_ALIVE_MS_DEFAULT } from './limits.ts';
 import { Metrics, type MetricsSources } from './metrics.ts';
+import { addTreatment, type Treat } from './page/fault-injection.ts';
 import { addPage, siteHeaders } from './page/page.ts';
-import { addTreatment, type Treat } from './page/treatment.ts';
 import { checkPlainText } from './plain-text.ts';
 import { addRepair } from './repair.ts';
 import { FLAG, listSchema, NUMBER, objectSchema, TEXT, WHOLE } from './schema.ts';
@@ -84,7 +84,7 @@ export interface HttpSources extends MetricsSources {
   readonly version: string;
   /** See `NodeProcess.drain`. */
   drain(graceMs: number): Promise<number>;
-  /** What the page shows (`src/main/page-look.ts`); left out, there is no page. */
+  /** What the page shows (`src/main/process/cluster-overview.ts`); left out, there is no page. */
   readonly look?: (authorization: string | undefined) => Promise<object>;
   /** Kills and revives nodes; left out, nobody can from here. */
   readonly treat?: Treat | undefined;

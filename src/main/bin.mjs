@@ -16,7 +16,7 @@ const source = new URL('./cli.ts', import.meta.url);
 const url = existsSync(source) ? source : new URL('../../dist/src/main/cli.js', import.meta.url);
 const cli = fileURLToPath(url);
 
-/** Memory for new objects, MiB: V8 would let it grow to eight times as much (docs/design/runtime.md). */
+/** Memory for new objects, MiB: V8 would let it grow to eight times as much (docs/internals/runtime.md). */
 const young = '--max-semi-space-size=8';
 const { NODE_OPTIONS: given = '' } = process.env;
 const isChosen = [given, ...process.execArgv].some((flags) => /max.semi.space.size/.test(flags));

@@ -1,6 +1,6 @@
 /**
  * The command line of the server: `dure dev`, `dure start`, `dure status`, `dure repair`, `dure policy`,
- * `dure config check`; `dure node` and `dure ring` are in `cli-node.ts`, `dure autoscale` in `cli-autoscale.ts`.
+ * `dure config check`; `dure node` and `dure ring` are in `src/main/cli/node-commands.ts`, `dure autoscale` in `src/main/cli/autoscale-commands.ts`.
  *
  * Every setting of the configuration is a flag too; `--help` lists them from the tree of settings. A
  * flag that does not exist is one more problem of the configuration, told together with the others.
@@ -8,15 +8,20 @@
 
 import { resolve } from 'node:path';
 import { Argument, Command, CommanderError, Option } from 'commander';
-import { addAutoscaleSettings, autoscaleCommand, localAutoscaleOf, podStopCommand } from './cli-autoscale.ts';
-import { nodeCommand, ringCommand } from './cli-node.ts';
-import { addSeedOptions, configOption, endWithReader, type Given, seedOptionsOf } from './cli-options.ts';
-import { completionScript, SHELLS, type Shell } from './completion.ts';
-import { loadConfig, problemLines } from './config.ts';
-import { configJsonSchema, SETTINGS, type SettingInfo } from './config-schema.ts';
-import { type Problem, suggestion } from './config-sources.ts';
-import { DEV_NODES_DEFAULT, DEV_OWN_SETTINGS, DEV_PORT_DEFAULT, runDev } from './dev.ts';
-import { EXIT } from './exit-codes.ts';
+import {
+  addAutoscaleSettings,
+  autoscaleCommand,
+  localAutoscaleOf,
+  podStopCommand,
+} from './cli/autoscale-commands.ts';
+import { completionScript, SHELLS, type Shell } from './cli/completion.ts';
+import { nodeCommand, ringCommand } from './cli/node-commands.ts';
+import { addSeedOptions, configOption, endWithReader, type Given, seedOptionsOf } from './cli/options.ts';
+import { EXIT } from './common/exit-codes.ts';
+import { loadConfig, problemLines } from './config/config.ts';
+import { configJsonSchema, SETTINGS, type SettingInfo } from './config/schema.ts';
+import { type Problem, suggestion } from './config/sources.ts';
+import { DEV_NODES_DEFAULT, DEV_OWN_SETTINGS, DEV_PORT_DEFAULT, runDev } from './dev/dev-cluster.ts';
 import { VERSION } from './version.ts';
 
 const nodeSettings: readonly SettingInfo[] = SETTINGS;
@@ -75,7 +80,7 @@ function startCommand(): Command {
   addSettings(command, nodeSettings);
   return command.action(async (options: { config?: string; acceptStorageLoss?: boolean }) => {
     // Only a process that is to be a node loads one.
-    const { runStart } = await import('./start.ts');
+    const { runStart } = await import('./process/start.ts');
     await runStart({
       sources: { file: options.config, flags: flagsOf(command, nodeSettings), environment: process.env },
       problems: strays(command),
@@ -127,7 +132,7 @@ function devRestartCommand(dev: Command): Command {
     .argument('<id>', 'of the node, such as n2')
     .usage('<id> [--data-dir <directory>]')
     .action(async (id: string) => {
-      const { runDevRestart } = await import('./dev-restart.ts');
+      const { runDevRestart } = await import('./dev/restart.ts');
       // The options of "dure dev" are read by that command, wherever they stand.
       process.exitCode = await runDevRestart(id, resolve(String(dev.opts().dataDir)));
     });
@@ -151,7 +156,7 @@ function statusCommand(): Command {
       return;
     }
     endWithReader();
-    const { runStatus } = await import('./status.ts');
+    const { runStatus } = await import('./cli/status.ts');
     process.exitCode = await runStatus({
       ...seedOptionsOf(options),
       json: options.json === true,
@@ -176,7 +181,7 @@ function repairCommand(): Command {
       return;
     }
     endWithReader();
-    const { runRepair } = await import('./repair.ts');
+    const { runRepair } = await import('./cli/repair.ts');
     process.exitCode = await runRepair({
       ...seedOptionsOf(options),
       partition,
@@ -191,12 +196,12 @@ function policyCommand(): Command {
     .option('--json', 'for programs');
   list.action(async (options: Given) => {
     endWithReader();
-    const { runPolicyList } = await import('./policy.ts');
+    const { runPolicyList } = await import('./cli/policy.ts');
     process.exitCode = await runPolicyList({ ...seedOptionsOf(options), json: options.json === true });
   });
   const change = async (prefix: string, words: string | undefined, options: Given): Promise<void> => {
     endWithReader();
-    const { runPolicyChange } = await import('./policy.ts');
+    const { runPolicyChange } = await import('./cli/policy.ts');
     const json = options.json === true;
     const database = Number(options.database ?? 0);
     const wish = { json, prefix, words, database };

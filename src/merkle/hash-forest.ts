@@ -8,7 +8,7 @@
  *
  * A write does not update a leaf: to take the old hash out, the old row would have to be read. It only marks its slot
  * as stale. The sums of a stale slot are computed anew from storage when a comparison needs them; a slot is one
- * contiguous range there. Nothing is kept on disk: after a start every slot is stale. See `docs/design/repair.md`.
+ * contiguous range there. Nothing is kept on disk: after a start every slot is stale. See `docs/internals/anti-entropy.md`.
  *
  * To sum up a slot: `unmark` it, `begin`, read its rows and `add` them, `end`. A write that is handed to storage in
  * between marks the slot again, and it will be summed up once more.

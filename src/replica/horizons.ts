@@ -189,7 +189,7 @@ export class Horizons {
    * Whether a row that is past the horizon may be deleted. One of siblings only when a second horizon has risen
    * beyond the moment at which a first one covered it: until then a row from before that first proof, which is
    * younger than the horizon and has an old value in it, may yet arrive, and what is forgotten here is all that
-   * says that the value is dead (`docs/design/siblings.md`).
+   * says that the value is dead (`docs/internals/siblings.md`).
    */
   mayForget(slot: number, row: Row): boolean {
     return !isSiblingsRow(row) || rowTime(row) <= this.#forgettable[slot >> this.#shift]!;

@@ -6,7 +6,7 @@
  * be kept, and whoever leads the slot next finds in it, or among the rows of a majority, everything that was decided.
  *
  * Rows of a record become visible (`apply`) only when it is known to be decided: what may yet come to nothing is in no
- * replica's rows, and repair, hints and moves never carry it. See docs/design/strict.md.
+ * replica's rows, and repair, hints and moves never carry it. See docs/internals/consensus.md.
  */
 
 import { ByteReader, type ByteString, ByteWriter, briefWriter } from '../base/bytes.ts';

@@ -528,7 +528,7 @@ export class Replica {
    * meets every acknowledged write (R+W>N). Unlike `merge` it takes an older row over a damaged newer one,
    * unless that is stamped about now: a write may be under way that counts on it. Does nothing if the
    * stored row is not damaged.
-   * @param now the present as a timestamp, milliseconds; Infinity if no write can be under way (`row-mender.ts`)
+   * @param now the present as a timestamp, milliseconds; Infinity if no write can be under way (`src/node/recovery/row-repair.ts`)
    * @returns whether the row is mended, with the next batch
    */
   replaceDamaged(rowKey: RowKey, row: Row | undefined, now: number): boolean {

@@ -1,7 +1,7 @@
 /**
  * Slot marks: for each slot a clock reading above which no row of the slot is stamped here, durable or not.
  * A row above its slot's mark is newer than whatever is stored under its key and needs no look at it
- * (docs/design/rows.md). Nearly all writes are. A mark may be too high, never too low.
+ * (docs/internals/rows.md). Nearly all writes are. A mark may be too high, never too low.
  */
 
 import type { HlcReading } from '../causality/hlc.ts';

@@ -5,7 +5,7 @@
  * In four steps: how much each node should hold (`shares.ts`), what of the old table may stay, who takes the empty
  * and the surplus places (`assignment.ts`), and which of its replicas is a partition's primary. A place that may stay
  * stays, so a join or a leave moves little more than what the newcomer must get or the leaver must give.
- * docs/design/ring.md says how, and why preference lists are chosen and not walked on a ring.
+ * docs/internals/ring.md says how, and why preference lists are chosen and not walked on a ring.
  *
  * Ties are broken by Murmur3 of the member id, seeded by the partition, so equal members are mixed:
  * the partners of a node are many. Who comes second in a list is not balanced.

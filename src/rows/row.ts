@@ -57,7 +57,7 @@ export const BODY_TOMBSTONE: RowBody = { kind: KIND_TOMBSTONE, value: new Uint8A
 
 /**
  * What a command puts to delete a key that it found absent; recognised by identity. It is no change for WATCH or for events. The round
- * makes sure that no other replica holds the key (`src/node/requests/unseen-rows.ts`).
+ * makes sure that no other replica holds the key (`src/node/requests/batches/unseen-rows.ts`).
  */
 export const BODY_DELETE_UNSEEN: RowBody = { ...BODY_TOMBSTONE };
 

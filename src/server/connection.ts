@@ -15,7 +15,7 @@
 
 import type { Socket } from 'node:net';
 import { type ByteWriter, WriterFull } from '../base/bytes.ts';
-import { Session, type SessionLink, type SessionOptions } from '../commands/session.ts';
+import { Session, type SessionLink, type SessionOptions } from '../commands/core/session.ts';
 import type { Log, LogFields, LogLevel } from '../ports/log.ts';
 import { encodeReply, writeError } from '../resp/encoder.ts';
 import { ProtocolError, RequestParser } from '../resp/parser.ts';

@@ -6,8 +6,8 @@
 
 import { createHash } from 'node:crypto';
 import { totalmem } from 'node:os';
-import type { ServerFacts, ServerFigures, Setting } from '../commands/facts.ts';
-import type { Session } from '../commands/session.ts';
+import type { ServerFacts, ServerFigures, Setting } from '../commands/core/server-context.ts';
+import type { Session } from '../commands/core/session.ts';
 import type { Random } from '../ports/random.ts';
 import type { ServerStatistics } from './statistics.ts';
 

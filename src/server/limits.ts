@@ -1,6 +1,6 @@
 /**
  * The limits of the RESP server: how much one client, and all of them together, may ask of the node. Every
- * buffer a client can fill has its bound here. docs/design/resp-server.md tells what happens at each.
+ * buffer a client can fill has its bound here. docs/internals/resp-server.md tells what happens at each.
  */
 
 import {

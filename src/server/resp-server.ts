@@ -9,7 +9,7 @@
 
 import { createServer, type Server, type Socket } from 'node:net';
 import { ByteWriter } from '../base/bytes.ts';
-import type { Session } from '../commands/session.ts';
+import type { Session } from '../commands/core/session.ts';
 import type { Log } from '../ports/log.ts';
 import type { Turn } from '../ports/turn.ts';
 import type { Account } from '../users/account.ts';
@@ -28,7 +28,7 @@ export interface RespServerOptions {
   readonly passwordRequired: boolean;
   /** Who it is until it says otherwise; see `SessionOptions`. */
   readonly account?: Account;
-  /** Gives the sockets of clients that come by TLS in plain text: see `src/adapters/tls-door.ts`. Left out, there are none. */
+  /** Gives the sockets of clients that come by TLS in plain text: see `src/adapters/net/tls-listener.ts`. Left out, there are none. */
   readonly tls?: ((serve: (socket: Socket) => void) => (socket: Socket) => void) | undefined;
   /** How often timeouts are looked at, milliseconds; 1000 if left out. */
   readonly sweepIntervalMs?: number;

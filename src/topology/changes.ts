@@ -1,7 +1,7 @@
 /**
  * How one topology becomes the next: pure functions from one epoch to the epoch after it.
  *
- * The epochs of a change (docs/design/topology.md):
+ * The epochs of a change (docs/internals/topology.md):
  *
  * ```
  *     begun, somebody comes     advanced        advanced          advanced

@@ -15,7 +15,7 @@
  * | `switch` | `read`=new | `read` and of `other` | that it knows the epoch, and owes nobody anything    |
  *
  * No epoch is proposed before every member has told that it knows the one before it durably: so at any
- * time two epochs are in use, and they follow each other. docs/design/topology.md has the argument.
+ * time two epochs are in use, and they follow each other. docs/internals/topology.md has the argument.
  */
 
 import { assert } from '../base/assert.ts';

@@ -3,7 +3,7 @@
  */
 
 import type { ByteString } from '../base/bytes.ts';
-import { Rights } from './rights.ts';
+import { Rights } from './permissions.ts';
 import type { UserRules } from './user-rules.ts';
 
 /** The user of whoever says no name. */

@@ -1,5 +1,5 @@
 /**
- * What rights need to know of the table of commands (`src/commands/table.ts`), which stands above: a `Command` and a
+ * What rights need to know of the table of commands (`src/commands/metadata.ts`), which stands above: a `Command` and a
  * `CommandTable` have it.
  */
 

@@ -1,7 +1,7 @@
 /**
  * A load that triples and falls back, on real processes: `dure dev --autoscale` takes three nodes to six and back to
  * three, one change at a time with a cool-down after each, and loses no acknowledged write on the way. The run is
- * drawn as a chart: `DURE_CHART=docs/autoscaling.svg` says where to; else it lies beside the other temporary files.
+ * drawn as a chart: `DURE_CHART=docs/images/autoscaling.svg` says where to; else it lies beside the other temporary files.
  */
 
 import assert from 'node:assert/strict';
@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TopologyAnswer } from '../../src/http/api/topology-json.ts';
-import { httpCall, wholeText } from '../../src/main/http-call.ts';
+import { httpCall, wholeText } from '../../src/main/common/http-call.ts';
 import { OpenLoop } from '../support/open-loop.ts';
 import { freePortBase } from '../support/ports.ts';
 import { DURE, Started } from '../support/process.ts';

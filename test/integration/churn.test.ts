@@ -30,7 +30,7 @@ const movedShareMax = 1.1;
 const p99FactorMax = 3;
 /**
  * Below it a factor says nothing: all nodes and the clients share two cores here, and other programs may want them, too;
- * docs/benchmarks.md has the figures.
+ * docs/reference/benchmarks.md has the figures.
  */
 const p99FloorMs = 250;
 

@@ -1,4 +1,4 @@
-/** docs/client.md is true: its code runs as one program and prints what it says, and its table has every option. */
+/** docs/coding/typescript-client.md is true: its code runs as one program and prints what it says, and its table has every option. */
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -15,7 +15,7 @@ import {
   textOf,
 } from '../support/guide.ts';
 
-const title = 'docs/client.md';
+const title = 'docs/coding/typescript-client.md';
 const guide = textOf(title);
 const client = { name: 'dure/client', entry: 'client/index.ts' };
 

@@ -1,6 +1,6 @@
 /**
  * Strict keys through the client, on real processes, judged as registers (`sim/linearizability`): a write of unknown
- * outcome that is not repeated keeps a register one, and a repeated one breaks it (docs/design/client.md).
+ * outcome that is not repeated keeps a register one, and a repeated one breaks it (docs/internals/client.md).
  */
 
 import assert from 'node:assert/strict';

@@ -1,4 +1,4 @@
-/** docs/embedding.md is true: its code runs as one program and prints what it says, and it has every option and event. */
+/** docs/coding/embedding.md is true: its code runs as one program and prints what it says, and it has every option and event. */
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -15,7 +15,7 @@ import {
 } from '../support/guide.ts';
 import { freePortBase } from '../support/ports.ts';
 
-const title = 'docs/embedding.md';
+const title = 'docs/coding/embedding.md';
 const guide = textOf(title);
 const dure = { name: 'dure', entry: 'embed/index.ts' };
 

@@ -1,5 +1,5 @@
 /**
- * The experiments of docs/consistency.md, run as a reader runs them: each prints what the page says it prints, but
+ * The experiments of docs/concepts/consistency.md, run as a reader runs them: each prints what the page says it prints, but
  * for measured times, which lie where they must, and the reasons of errors. What they started ends with them.
  */
 
@@ -97,7 +97,7 @@ function times(text: string, unit: 'ms' | 's'): number[] {
   return [...text.matchAll(new RegExp(` ([\\d.]+) ${unit}\\b`, 'g'))].map(([, number]) => Number(number));
 }
 
-describe('the experiments of docs/consistency.md', { concurrency: 2 }, () => {
+describe('the experiments of docs/concepts/consistency.md', { concurrency: 2 }, () => {
   const document = consistencyDocument();
 
   for (const name of EXPERIMENTS) {
@@ -138,7 +138,7 @@ describe('the experiments of docs/consistency.md', { concurrency: 2 }, () => {
     );
     for (const name of EXPERIMENTS) {
       const command = `npx node examples/consistency/${name}.ts`;
-      assert.ok(document.includes(command), `${command} is not in docs/consistency.md`);
+      assert.ok(document.includes(command), `${command} is not in docs/concepts/consistency.md`);
       assert.ok(
         readFileSync(experimentFile(name), 'utf8').includes(command),
         `${name}.ts does not say how to run it`,

@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import type { Redis } from 'ioredis';
-import { httpCall, wholeText } from '../../src/main/http-call.ts';
+import { httpCall, wholeText } from '../../src/main/common/http-call.ts';
 import { SHORT_PATIENCE, TestCluster } from '../support/cluster.ts';
 import { LightLoad, plainRedis } from '../support/light-load.ts';
 import { freePortBase } from '../support/ports.ts';

@@ -1,7 +1,7 @@
 /**
  * Hinted handoff among real processes: a node is killed, writes go on, and when it is back everything it
  * missed is brought to it at a bounded pace, by itself, and then no replica differs from another. With
- * `DURE_HANDOFF_ROWS=100000` this is the measurement of docs/benchmarks.md.
+ * `DURE_HANDOFF_ROWS=100000` this is the measurement of docs/reference/benchmarks.md.
  */
 
 import assert from 'node:assert/strict';

@@ -1,5 +1,5 @@
 /**
- * Installs and upgrades the chart with Helm against a real API server. The commands of `docs/kubernetes.md` run as written.
+ * Installs and upgrades the chart with Helm against a real API server. The commands of `docs/operating/kubernetes.md` run as written.
  * `test/fixtures/charts/` holds the charts of the released commits, made by `helm package`.
  */
 
@@ -9,10 +9,10 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import type { V1ConfigMap, V1Secret, V1StatefulSet } from '@kubernetes/client-node';
-import { loadConfig, type NodeConfig } from '../../src/main/config.ts';
+import { loadConfig, type NodeConfig } from '../../src/main/config/config.ts';
 import { ApiServer, skipWithoutApiServer } from '../support/api-server.ts';
 
-const guide = readFileSync(new URL('../../docs/kubernetes.md', import.meta.url), 'utf8');
+const guide = readFileSync(new URL('../../docs/operating/kubernetes.md', import.meta.url), 'utf8');
 const releasedChart = (commit: string): string =>
   fileURLToPath(new URL(`../fixtures/charts/${commit}.tgz`, import.meta.url));
 

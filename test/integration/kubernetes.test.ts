@@ -14,7 +14,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { V1Deployment, V1PodSpec } from '@kubernetes/client-node';
 import type { TopologyAnswer } from '../../src/http/api/topology-json.ts';
-import { httpCall, wholeText } from '../../src/main/http-call.ts';
+import { httpCall, wholeText } from '../../src/main/common/http-call.ts';
 import { FakeKubelet, type PodSet, provide, type Secrets } from '../support/fake-kubelet.ts';
 import { FakeKubernetes } from '../support/fake-kubernetes.ts';
 import { renderChart, type Values } from '../support/helm.ts';

@@ -9,7 +9,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
-import { httpCall, wholeText } from '../../src/main/http-call.ts';
+import { httpCall, wholeText } from '../../src/main/common/http-call.ts';
 import type { NodeStatus } from '../../src/node/api/status.ts';
 import { untilAway } from '../support/away.ts';
 import { LightLoad, plainRedis } from '../support/light-load.ts';

@@ -1,6 +1,6 @@
 /**
  * What each policy does on each side of a cut, and what is seen after it: measured on real processes, held
- * against the rules of the design, and against the tables in docs/consistency.md.
+ * against the rules of the design, and against the tables in docs/concepts/consistency.md.
  */
 
 import assert from 'node:assert/strict';
@@ -72,7 +72,7 @@ describe('policies while the network is cut', async () => {
     }
   });
 
-  it('docs/consistency.md has these tables (npm run presets:table makes them)', () => {
+  it('docs/concepts/consistency.md has these tables (npm run presets:table makes them)', () => {
     assert.equal(documentedTables(consistencyDocument()), presetTables(measured));
   });
 });

@@ -1,4 +1,4 @@
-/** The users of docs/users.md, created with the commands as they are written there, and used by real client libraries. */
+/** The users of docs/operating/users.md, created with the commands as they are written there, and used by real client libraries. */
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -8,7 +8,7 @@ import { createClient, createCluster, createSentinel } from 'redis';
 import { TestCluster } from '../support/cluster.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 
-const page = readFileSync(new URL('../../docs/users.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../docs/operating/users.md', import.meta.url), 'utf8');
 /** The first example, the rules for client libraries, and the user for Sentinel mode. */
 const [example, forLibraries, forSentinel] = [...page.matchAll(/^(?:> )?(ACL SETUSER .*)$/gm)].map(
   ([, line]) => line!.split(' '),
@@ -17,7 +17,7 @@ const fromNothing = 'ACL SETUSER shop on >s3cret ~shop:* +get +set'.split(' ');
 const shop = { username: 'shop', password: 's3cret' };
 const finder = { username: 'finder', password: 'f1nd' };
 
-describe('the rights that docs/users.md recommends', () => {
+describe('the rights that docs/operating/users.md recommends', () => {
   let cluster: TestCluster;
   let admin: RedisClient;
 

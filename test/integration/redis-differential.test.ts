@@ -2,7 +2,7 @@
  * The commands against the real thing: thousands of random commands, many of them wrong, go to a
  * `redis-server` and to the dispatcher over a one-map node, or to a cluster of three processes, and the
  * replies must be equal, texts of errors included. What may differ is listed here, with the reason, and in
- * docs/commands.md.
+ * docs/reference/commands.md.
  *
  * DURE_DIFFERENTIAL_SEEDS="1 2 3" chooses the seeds.
  */
@@ -11,7 +11,12 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { byteString } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
-import { choiceSetting, fixedSetting, integerSetting, memorySetting } from '../../src/commands/settings.ts';
+import {
+  choiceSetting,
+  fixedSetting,
+  integerSetting,
+  memorySetting,
+} from '../../src/commands/server/config-parameters.ts';
 import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import { ErrorReply, MapReply, type RespValue, SetReply, VerbatimReply } from '../../src/resp/value.ts';
 import { TestCluster } from '../support/cluster.ts';

@@ -1,7 +1,7 @@
 /**
  * Scripts against the real thing: random ones, and a list of those that were thought of, get the replies that `redis-server`
  * gives, texts of errors included, over one map and over a cluster of three processes. What may differ is said in
- * docs/scripts.md, and masked here.
+ * docs/coding/scripts.md, and masked here.
  *
  * DURE_DIFFERENTIAL_SEEDS="1 2 3" chooses the seeds.
  */

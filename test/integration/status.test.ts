@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
 import type { StatusAnswer } from '../../src/http/status.ts';
-import type { ClusterView, NodeView } from '../../src/main/status-view.ts';
+import type { ClusterView, NodeView } from '../../src/main/cli/status-view.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { freePortBase } from '../support/ports.ts';
 import { DURE, type Finished, run, Started } from '../support/process.ts';

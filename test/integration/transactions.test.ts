@@ -8,7 +8,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { connect } from '../../client/index.ts';
-import { loadWithBug } from '../../sim/bugs/load.ts';
+import { loadWithBug } from '../../sim/mutants/load.ts';
 import { byteString } from '../../src/base/bytes.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { run } from '../support/process.ts';

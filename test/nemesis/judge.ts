@@ -1,5 +1,5 @@
 /**
- * Judges a finished history: which promise of `docs/guarantees.md` was broken, and by which requests.
+ * Judges a finished history: which promise of `docs/concepts/guarantees.md` was broken, and by which requests.
  *
  * | Promise | How it is judged |
  * |---|---|

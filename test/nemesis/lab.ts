@@ -1,7 +1,7 @@
 /**
  * A laboratory: real node processes in a directory of their own, with a link between any two that can be cut and
  * made slow, and a terminal to each node. What is typed and what is answered is printed, so that a run is a
- * transcript. The cluster is the one that the nemesis torments (docs/nemesis.md).
+ * transcript. The cluster is the one that the nemesis torments (docs/internals/chaos-testing.md).
  *
  * ```
  *   terminal 1     terminal 2     terminal 3        never cut: a client sits beside its node

@@ -1,5 +1,5 @@
 /**
- * `npm run nemesis`: the process nemesis. See `docs/nemesis.md`.
+ * `npm run nemesis`: the process nemesis. See `docs/internals/chaos-testing.md`.
  *
  * Exit code 0: every promise was kept; 1: one was broken, or the run could not be carried out; 2: the
  * command line cannot be used. Ctrl-C ends every process at once.

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { loadWithBug } from '../../sim/bugs/load.ts';
+import { loadWithBug } from '../../sim/mutants/load.ts';
 import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import { ENTRY_BYTES } from '../../src/membership/codec.ts';

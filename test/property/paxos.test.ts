@@ -7,8 +7,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { AGREEMENT_BUGS } from '../../sim/bugs/agreement.ts';
-import { loadWithBug } from '../../sim/bugs/load.ts';
+import { AGREEMENT_BUGS } from '../../sim/mutants/agreement.ts';
+import { loadWithBug } from '../../sim/mutants/load.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import { type AcceptorState, decodeAcceptor, encodeAcceptor } from '../../src/paxos/acceptor.ts';
 import type { Ballot } from '../../src/paxos/ballot.ts';

@@ -34,7 +34,7 @@ describe('one strict slot', () => {
   it('counts no node for a flush that lost its disk meanwhile', () =>
     assert.ok(holds(58_824, { isFlushing: true })));
 
-  // The limits that docs/design/strict.md names.
+  // The limits that docs/internals/consensus.md names.
   for (const [wish, options] of [
     ['unknown-flush-atomic', { isFlushing: true }],
     ['expired-for-good', { isExpiring: true }],

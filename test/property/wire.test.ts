@@ -18,7 +18,7 @@ import {
   writeUpdateCall,
   writeWriteCall,
 } from '../../src/node/requests/forward-codec.ts';
-import { ScriptBook } from '../../src/node/shared/script-book.ts';
+import { ScriptBook } from '../../src/node/shared/script-registry.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { encodeRow } from '../../src/rows/row.ts';
 import { checkFrame, openFrame, sealFrame } from '../../src/wire/frame.ts';

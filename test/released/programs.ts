@@ -1,6 +1,6 @@
 /**
  * Programs as users wrote them for the release, which take the package as an argument: the released one or the present.
- * What they use is what `docs/client.md` and `docs/embedding.md` of the release show.
+ * What they use is what `docs/coding/typescript-client.md` and `docs/coding/embedding.md` of the release show.
  */
 
 import assert from 'node:assert/strict';

@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { makeAuthority } from '../../src/adapters/authority.ts';
+import { makeAuthority } from '../../src/adapters/net/certificate-authority.ts';
 import { DURE, run } from '../support/process.ts';
 import { installReleased, RELEASES, type Release } from './package.ts';
 import { presentModules } from './programs.ts';

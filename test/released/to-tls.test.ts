@@ -1,6 +1,6 @@
 /**
  * A cluster of the release is brought to TLS between its nodes, one node at a time, while it is read and written, by the steps of
- * `docs/operations.md`: first the present code, which takes both, then TLS only.
+ * `docs/operating/deployment.md`: first the present code, which takes both, then TLS only.
  */
 
 import assert from 'node:assert/strict';
@@ -8,7 +8,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { makeAuthority } from '../../src/adapters/authority.ts';
+import { makeAuthority } from '../../src/adapters/net/certificate-authority.ts';
 import type { NodeStatus } from '../../src/node/api/status.ts';
 import { DURE } from '../support/process.ts';
 import { until } from '../support/wait.ts';

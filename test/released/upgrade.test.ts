@@ -1,7 +1,7 @@
 /**
  * A cluster of each release, upgraded one node at a time to the present code while it is read and written. Releases are
  * mixed for as long as one likes, so at each step the cluster does all that the release could: strict and siblings,
- * policies, FLUSHALL, members that join. A node goes back to the release too, by the steps of `docs/upgrading.md`. Nodes of
+ * policies, FLUSHALL, members that join. A node goes back to the release too, by the steps of `docs/operating/upgrading.md`. Nodes of
  * releases that have TLS between nodes use it.
  *
  * Clients and embedded nodes of the release are used with present nodes, and present clients with nodes of the release.
@@ -13,7 +13,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { EmbeddedNode } from '../../embed/index.ts';
-import { makeAuthority } from '../../src/adapters/authority.ts';
+import { makeAuthority } from '../../src/adapters/net/certificate-authority.ts';
 import { DURE } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 import { useCollections, useStrings } from './commands.ts';

@@ -7,9 +7,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hasWildClocks } from '../../sim/faults.ts';
-import { runnerWithBug } from '../../sim/hunts.ts';
 import { drawPlan, type Plan } from '../../sim/plan.ts';
 import { runPlan } from '../../sim/run.ts';
+import { runnerWithBug } from '../../sim/targeted-search.ts';
 
 const seedsMax = 1000;
 

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
-import { loadWithBug } from '../../sim/bugs/load.ts';
+import { loadWithBug } from '../../sim/mutants/load.ts';
 import { runScenario, ScenarioError } from '../../sim/scenario.ts';
 
 const folder = new URL('../scenarios/', import.meta.url);

@@ -4,11 +4,11 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { describe, it } from 'node:test';
 import { FAULT_KINDS, isAllowed, isForgetful } from '../../sim/faults.ts';
-import { huntOf, runnerWithBug } from '../../sim/hunts.ts';
 import { isCalm } from '../../sim/oracles/calm.ts';
 import { drawPlan, isJudgedAsRegisters, type Plan, readPlan, writePlan } from '../../sim/plan.ts';
 import { runPlan } from '../../sim/run.ts';
 import { shrinkPlan } from '../../sim/shrink.ts';
+import { huntOf, runnerWithBug } from '../../sim/targeted-search.ts';
 
 const main = new URL('../../sim/main.ts', import.meta.url).pathname;
 

@@ -6,7 +6,7 @@
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { ClusterFile, ClusterNode } from '../../src/main/dev-files.ts';
+import type { ClusterFile, ClusterNode } from '../../src/main/dev/files.ts';
 import { freePortBase } from './ports.ts';
 import { DURE, isAlive, Started } from './process.ts';
 import { until } from './wait.ts';

@@ -7,7 +7,7 @@
 import { rm, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { SecureRandom } from '../../src/adapters/random.ts';
-import { DiskStorage, type DiskStorageOptions } from '../../src/adapters/storage-disk.ts';
+import { DiskStorage, type DiskStorageOptions } from '../../src/adapters/storage/disk-storage.ts';
 import type { CodedError } from '../../src/base/errors.ts';
 
 const directory = process.argv[2]!;

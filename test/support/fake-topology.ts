@@ -5,7 +5,7 @@
 
 import type { Reading } from '../../src/autoscale/samples.ts';
 import type { TopologyAnswer, TopologyMemberJson } from '../../src/http/api/topology-json.ts';
-import type { Sight } from '../../src/main/autoscale/lookout.ts';
+import type { Sight } from '../../src/main/autoscale/metrics-poller.ts';
 import { NO_MOVES } from '../../src/node/api/move-figures.ts';
 
 type Change = NonNullable<TopologyAnswer['change']>;

@@ -1,6 +1,6 @@
 /**
  * A TCP proxy that a node or a client dials to reach another one, so that a test can cut, slow and heal what is between
- * them. Connections between nodes are simplex (docs/design/connections.md): to cut the link from A to B takes away what A
+ * them. Connections between nodes are simplex (docs/internals/connections.md): to cut the link from A to B takes away what A
  * tells B, and nothing of what B tells A.
  *
  * Cut by `reset`, connections end and new ones are refused. Cut by `silent`, nothing moves and nothing

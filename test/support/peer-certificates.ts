@@ -3,9 +3,9 @@
 import { createPublicKey } from 'node:crypto';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { makeKey, type Signed, signNode } from '../../src/adapters/authority.ts';
-import type { CertificateFiles } from '../../src/adapters/certificates.ts';
-import { PeerTls } from '../../src/adapters/peer-tls.ts';
+import { makeKey, type Signed, signNode } from '../../src/adapters/net/certificate-authority.ts';
+import type { CertificateFiles } from '../../src/adapters/net/certificates.ts';
+import { PeerTls } from '../../src/adapters/net/peer-tls.ts';
 import { LOG_SILENT, type Log } from '../../src/ports/log.ts';
 
 export type PeerFiles = CertificateFiles & { readonly clientAuthorityFile: string };

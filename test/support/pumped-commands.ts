@@ -1,7 +1,7 @@
 /** Redis commands on a pumped cluster: real nodes behind real dispatchers, without sockets. */
 
 import assert from 'node:assert/strict';
-import type { Dispatcher } from '../../src/commands/dispatch.ts';
+import type { Dispatcher } from '../../src/commands/dispatcher.ts';
 import type { NodeApi } from '../../src/node/api/api.ts';
 import { type Answer, type FakeClient, fakeServer, showReply } from './fake-facts.ts';
 import type { PumpedCluster } from './pumped-cluster.ts';

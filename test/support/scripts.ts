@@ -2,11 +2,11 @@
  * Scripts of nodes that tests make: they share a Lua state, as the clients of one node do.
  */
 
-import { LuaScripts } from '../../src/adapters/lua/lua-scripts.ts';
+import { LuaScripts } from '../../src/adapters/lua/scripts.ts';
 import { Prng } from '../../src/base/prng.ts';
+import type { ScriptsContext } from '../../src/commands/core/scripts-context.ts';
+import { REDIS_VERSION } from '../../src/commands/core/versions.ts';
 import { operationsOf, scriptsContext } from '../../src/commands/operations.ts';
-import type { ScriptsContext } from '../../src/commands/scripts-context.ts';
-import { REDIS_VERSION } from '../../src/commands/versions.ts';
 import { LOG_SILENT } from '../../src/ports/log.ts';
 import { SCRIPT_LIMITS_DEFAULT } from '../../src/ports/scripts.ts';
 

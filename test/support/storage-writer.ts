@@ -5,7 +5,7 @@
 
 import { writeSync } from 'node:fs';
 import { SecureRandom } from '../../src/adapters/random.ts';
-import { DiskStorage } from '../../src/adapters/storage-disk.ts';
+import { DiskStorage } from '../../src/adapters/storage/disk-storage.ts';
 import { LOG_SILENT } from '../../src/ports/log.ts';
 import type { Durability } from '../../src/ports/storage.ts';
 

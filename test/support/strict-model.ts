@@ -1,5 +1,5 @@
 /**
- * A model of one strict slot (docs/design/strict.md): a few nodes that may all believe to lead it, messages that are late, lost and
+ * A model of one strict slot (docs/internals/consensus.md): a few nodes that may all believe to lead it, messages that are late, lost and
  * doubled, crashes, clocks hours off, lost disks, a change of owners, a flush, and keys that expire. A random history is judged for
  * linearizability.
  *
@@ -930,7 +930,7 @@ class World {
     Object.assign(node, { isUp: true, isLost: false });
   }
 
-  /** The others know of a new run before it is made whole: that the one before took a record counts no more (docs/design/lost-disks.md). */
+  /** The others know of a new run before it is made whole: that the one before took a record counts no more (docs/internals/lost-disks.md). */
   #reborn(x: number): void {
     for (const [y, { lane }] of this.nodes.entries()) {
       const at = x * this.#count + y;

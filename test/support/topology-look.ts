@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import type { TopologyAnswer } from '../../src/http/api/topology-json.ts';
-import { httpCall, wholeText } from '../../src/main/http-call.ts';
+import { httpCall, wholeText } from '../../src/main/common/http-call.ts';
 import { until } from './wait.ts';
 
 const answerMaxMs = 20_000;

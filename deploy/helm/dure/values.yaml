@@ -1,4 +1,4 @@
-# Every value, its default and what it means. values.schema.json says what may stand here; docs/kubernetes.md
+# Every value, its default and what it means. values.schema.json says what may stand here; docs/operating/kubernetes.md
 # walks through it.
 
 image:
@@ -16,13 +16,13 @@ fullnameOverride: ""
 founders: 3
 # Pods now; empty for as many as there are already (founders, when there are none). Set it for a change by hand; with
 # the autoscaler leave it empty. Where Helm does not see the cluster ("helm template", and so Argo CD), empty is
-# founders, always: see "How many pods there are" in docs/kubernetes.md.
+# founders, always: see "How many pods there are" in docs/operating/kubernetes.md.
 nodes: ""
 
 clusterName: dure
 # N: copies of each row.
 replicas: 3
-# Settings of the nodes, as in their configuration file (docs/settings.md): policy, storage, limits, http, tls, ...
+# Settings of the nodes, as in their configuration file (docs/reference/settings.md): policy, storage, limits, http, tls, ...
 # Under "helm upgrade --reuse-values", null does not remove a setting: give it the value that you want.
 config:
   storage:
@@ -35,7 +35,7 @@ password:
   secretKey: password
 
 # TLS between nodes: a secret with a CA certificate and its key, with which each node signs its own certificate
-# (docs/kubernetes.md makes one). Without it nodes speak plain text: let nobody else reach their peer port.
+# (docs/operating/kubernetes.md makes one). Without it nodes speak plain text: let nobody else reach their peer port.
 peers:
   secretName: ""
   # The keys of that secret; tls.crt and tls.key in one from cert-manager.
@@ -135,14 +135,14 @@ networkPolicy:
   # Who may speak to the Redis port and to HTTP, beside the nodes themselves: peers of a NetworkPolicy. Empty: all.
   clients: []
 
-# Lets the number of pods follow the load (docs/autoscaling.md).
+# Lets the number of pods follow the load (docs/operating/autoscaling.md).
 autoscaler:
   enabled: false
   # Only say what would be done.
   dryRun: false
   # For /health/live, /metrics and /decisions.
   port: 9371
-  # By name as in docs/autoscaling.md. nodesMin must not be less than founders.
+  # By name as in docs/operating/autoscaling.md. nodesMin must not be less than founders.
   settings:
     nodesMin: 3
     nodesMax: 9

@@ -1,16 +1,16 @@
 /**
  * `GET /v1/activity`: what clients do at this node now, for the page at `/`. It names keys and shows commands of all users,
  * so it is for administrators: those who may list the policies, which needs the same rights as SLOWLOG.
- * Asking for it is what makes the node count (`src/commands/activity.ts`).
+ * Asking for it is what makes the node count (`src/commands/monitoring/activity.ts`).
  */
 
 import type { FastifyInstance } from 'fastify';
 import { type ByteString, bytesOf, utf8Text } from '../../base/bytes.ts';
-import type { CommandLookup } from '../../commands/command.ts';
-import type { Statistics } from '../../commands/statistics.ts';
+import type { CommandLookup } from '../../commands/core/command.ts';
+import type { Statistics } from '../../commands/monitoring/statistics.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
-import type { Reception } from './reception.ts';
+import type { Reception } from './authentication.ts';
 
 /** What is taken of the dispatcher of commands. */
 export interface ActivitySources {
@@ -136,7 +136,7 @@ function textOf(key: ByteString): string {
   return utf8Text(bytesOf(key));
 }
 
-/** An entry of SLOWLOG or COMMANDLOG: see `src/commands/slow-log.ts`. */
+/** An entry of SLOWLOG or COMMANDLOG: see `src/commands/monitoring/slow-log.ts`. */
 function loggedCommand(shown: unknown): Omit<SlowCommand, 'milliseconds'> & { readonly amount: number } {
   const [, at, amount, words, client] = shown as [number, number, number, Uint8Array[], string];
   return { at, amount, command: words.map(utf8Text).join(' '), client };

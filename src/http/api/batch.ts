@@ -9,11 +9,11 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { ByteString } from '../../base/bytes.ts';
 import type { Log } from '../../ports/log.ts';
 import { type Fields, keyFields, objectText, siblingsText, valueFields } from './answers.ts';
+import type { Reception } from './authentication.ts';
 import { ANY, type Condition, conditionOf, etagOf } from './etag.ts';
 import { keyOfJson, storedKey } from './key.ts';
 import { deleteKey, isRepeatable, type Options, putValue, readVersions } from './operations.ts';
 import { PROBLEM_KINDS, Problem, problemBody, problemOf, settledProblem } from './problem.ts';
-import type { Reception } from './reception.ts';
 import { expireAtOf, optionsOf } from './request-options.ts';
 import { type BatchOperation, BODIES, type ConsistencyQuery, checked, QUERIES } from './schemas.ts';
 import {

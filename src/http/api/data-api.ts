@@ -15,6 +15,7 @@ import type { FastifyError, FastifyInstance, FastifyReply, FastifyRequest } from
 import type { NodeApi } from '../../node/api/api.ts';
 import type { Log } from '../../ports/log.ts';
 import { type ActivitySources, addActivity } from './activity.ts';
+import type { Reception } from './authentication.ts';
 import { addBatch } from './batch.ts';
 import { addDrain, DRAIN_METHODS } from './drain.ts';
 import { addJoinTokens, type PeerTlsView, TOKEN_METHODS } from './join-tokens.ts';
@@ -34,7 +35,6 @@ import {
   problemOf,
   settledProblem,
 } from './problem.ts';
-import type { Reception } from './reception.ts';
 import { addTopology, isOpenRoute, TOPOLOGY_METHODS, topologyRoute } from './topology.ts';
 import { addTransactions, TRANSACTIONS_ROUTE } from './transactions.ts';
 

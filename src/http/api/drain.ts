@@ -7,9 +7,9 @@
 
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
+import type { Reception } from './authentication.ts';
 import { bodyOf, idOf } from './body.ts';
 import { Problem } from './problem.ts';
-import type { Reception } from './reception.ts';
 import { checked } from './schemas.ts';
 import { ID_PARAMETER, type Problems } from './topology-schemas.ts';
 import type { UserNode } from './user-node.ts';

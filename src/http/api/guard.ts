@@ -11,7 +11,7 @@
  *   page it is, by `Origin` or `Sec-Fetch-Site`; only those of this node itself or of `http.origins` are served, and
  *   only the latter are told that they may read (`cors.ts`).
  *
- * Who it is that asks is the matter of `reception.ts`. There `WWW-Authenticate` names only Bearer, since a browser that
+ * Who it is that asks is the matter of `authentication.ts`. There `WWW-Authenticate` names only Bearer, since a browser that
  * asks for a Basic password sends it along from then on, whoever's page it shows.
  */
 

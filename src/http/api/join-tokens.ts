@@ -5,9 +5,9 @@
 
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
+import type { Reception } from './authentication.ts';
 import { bodyOf } from './body.ts';
 import { Problem } from './problem.ts';
-import type { Reception } from './reception.ts';
 import { checked } from './schemas.ts';
 import { JOIN, MEMBER_ID, type Problems } from './topology-schemas.ts';
 

@@ -2,7 +2,7 @@
  * Kinds of values. What is stored is bytes, the same that a Redis client sees; a row has no place for a content
  * type, and none is guessed at when it is written. So the reader says what it wants to see, by `?as=` or `Accept`,
  * and who does not care is told `application/json` if the bytes are JSON, and else `application/octet-stream`.
- * Whatever the label, the body is the stored bytes (docs/http.md).
+ * Whatever the label, the body is the stored bytes (docs/reference/http.md).
  */
 
 import { jsonOf, textOf } from '../../base/json.ts';

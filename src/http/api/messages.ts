@@ -26,9 +26,9 @@ import {
   TOPIC_PATTERN,
 } from '../../node/api/pubsub.ts';
 import { keyFields, objectText } from './answers.ts';
+import type { Reception } from './authentication.ts';
 import { base64Of } from './key.ts';
 import { Problem, type ProblemCode } from './problem.ts';
-import type { Reception } from './reception.ts';
 import { checked } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 

@@ -14,9 +14,10 @@
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { BYTES_EMPTY } from '../../base/bytes.ts';
-import { kindName } from '../../commands/kinds.ts';
+import { kindName } from '../../commands/core/type-names.ts';
 import type { Version, Versions } from '../../node/api/api.ts';
 import { momentOf, siblingsBody } from './answers.ts';
+import type { Reception } from './authentication.ts';
 import { addVary } from './cors.ts';
 import {
   type Condition,
@@ -31,7 +32,6 @@ import { KEY_ROUTE, keyOfUrl, storedKey } from './key.ts';
 import { BLANK_BYTES_MAX, compactJson, kindOf, MEDIA_TYPES } from './media.ts';
 import { deleteKey, isRepeatable, type Options, putValue, readVersions } from './operations.ts';
 import { markRepeatable, Problem } from './problem.ts';
-import type { Reception } from './reception.ts';
 import { expireAtOf, optionsOf } from './request-options.ts';
 import { type ConsistencyQuery, checked, type GetQuery, QUERIES } from './schemas.ts';
 import type { UserNode } from './user-node.ts';

@@ -4,12 +4,12 @@
  * A conditional write is one of two things. Under policy `siblings` the context says which siblings the write
  * replaces; those it has not seen stay beside it, so it cannot fail for having come too late. Under
  * `last-write-wins` it is a compare-and-set at the coordinator of the key, worth what read-modify-writes are
- * worth (docs/guarantees.md).
+ * worth (docs/concepts/guarantees.md).
  */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import { readShown } from '../../commands/shown-collection.ts';
+import { readShown } from '../../commands/core/collection-json.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import type { RequestOptions, UpdateReply, Versions } from '../../node/api/api.ts';
 import { UpdateError } from '../../node/api/api.ts';

@@ -18,12 +18,12 @@ import type { PolicyChange, PolicyEntry } from '../../node/api/api.ts';
 import type { PoliciesStatus } from '../../node/api/status.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
 import { momentOf } from './answers.ts';
+import type { Reception } from './authentication.ts';
 import { base64Of, POLICIES_PATH, POLICY_ROUTE, pathDecoded, splitUrl, storedKey } from './key.ts';
 import { parsedJson, sentJson } from './media.ts';
 import { isJson } from './one-key.ts';
 import { POLICY_CHANGE_QUERY, POLICY_QUERY } from './policy-schemas.ts';
 import { markRepeatable, Problem } from './problem.ts';
-import type { Reception } from './reception.ts';
 import { checked } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 

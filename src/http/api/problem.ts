@@ -40,7 +40,7 @@ function kind(status: number, title: string, retryable = false): ProblemKind {
   return { status, title, retryable };
 }
 
-/** Every code, its status, and whether trying again can help. docs/http.md shows this table. */
+/** Every code, its status, and whether trying again can help. docs/reference/http.md shows this table. */
 export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   'quorum-unreachable': kind(503, 'Too few replicas can be reached', true),
   'deadline-exceeded': kind(504, 'The quorum did not answer in time', true),

@@ -281,7 +281,7 @@ const problem = z.object({
   title: z.string(),
   status: z.int(),
   detail: z.string(),
-  code: z.string().meta({ description: 'Stable name of the error; docs/http.md lists them.' }),
+  code: z.string().meta({ description: 'Stable name of the error; docs/reference/http.md lists them.' }),
   outcome: z.enum(['fail', 'unknown', 'none']).meta({
     description:
       'What became of the data. fail: nothing was written and never will be. unknown: it may have been written, or may be later. none: the request was a read.',

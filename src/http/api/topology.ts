@@ -8,10 +8,10 @@
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import type { TopologyRequest } from '../../node/api/api.ts';
 import { encodeTopology } from '../../topology/codec.ts';
+import type { Reception } from './authentication.ts';
 import { bodyOf, idOf } from './body.ts';
 import { base64Of } from './key.ts';
 import { markRepeatable, Problem } from './problem.ts';
-import type { Reception } from './reception.ts';
 import { checked } from './schemas.ts';
 import { listsJson, type TopologyAnswer, topologyAnswer } from './topology-json.ts';
 import { planOf, type TopologyPlan } from './topology-plan.ts';

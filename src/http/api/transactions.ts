@@ -3,7 +3,7 @@
  * other than it expects.
  *
  * What operations expect is looked up first, in what was there before all of them. Each becomes one step or several of the
- * program that the slot's coordinator runs (`src/commands/transact.ts`).
+ * program that the slot's coordinator runs (`src/commands/transactions/conditional-batch.ts`).
  */
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
@@ -15,15 +15,15 @@ import {
   type StepWord,
   type Transacted,
   transact,
-} from '../../commands/transact.ts';
+} from '../../commands/transactions/conditional-batch.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
 import { keyFields, objectText, valueField } from './answers.ts';
+import type { Reception } from './authentication.ts';
 import { type Condition, conditionOf } from './etag.ts';
 import { bytesOfText, keyOfJson, storedKey } from './key.ts';
 import type { Kind } from './media.ts';
 import { sayingHttp, UNMATCHABLE } from './operations.ts';
 import { type FailedOperation, markRepeatable, Problem } from './problem.ts';
-import type { Reception } from './reception.ts';
 import { sharedOptionsOf, ttlMsOf } from './request-options.ts';
 import { BODIES, checked, QUERIES, type TransactionOperation } from './schemas.ts';
 import {

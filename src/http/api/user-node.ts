@@ -5,10 +5,10 @@
 
 import { assert } from '../../base/assert.ts';
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import type { Asker, CommandContext } from '../../commands/command.ts';
-import { mayHear } from '../../commands/listener.ts';
-import { askedBy, firstDenial } from '../../commands/permission.ts';
-import { TRANSACT_PROGRAM } from '../../commands/transact.ts';
+import { askedBy, firstDenial } from '../../commands/acl/permission.ts';
+import type { Asker, CommandContext } from '../../commands/core/command.ts';
+import { mayHear } from '../../commands/core/subscriber.ts';
+import { TRANSACT_PROGRAM } from '../../commands/transactions/conditional-batch.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
 import type {
@@ -30,7 +30,7 @@ import { ErrorReply } from '../../resp/value.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
 import { KIND_TOMBSTONE, type RowBody } from '../../rows/row.ts';
 import type { Account } from '../../users/account.ts';
-import { wordsOfDenial } from '../../users/rights.ts';
+import { wordsOfDenial } from '../../users/permissions.ts';
 import { Problem } from './problem.ts';
 
 /** What is known of users, and of commands: the Redis port has it. */

@@ -9,11 +9,11 @@
 import { createHash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import type { Reception } from '../api/authentication.ts';
 import { notThere } from '../api/data-api.ts';
 import { Problem } from '../api/problem.ts';
-import type { Reception } from '../api/reception.ts';
+import type { Treat } from './fault-injection.ts';
 import { CODE_ENDING, LIBRARIES, pageFile } from './files.ts';
-import type { Treat } from './treatment.ts';
 
 const modules = [...LIBRARIES.keys()].filter((name) => !name.endsWith('.css'));
 const importMap = JSON.stringify({
@@ -53,7 +53,7 @@ const security: Readonly<Record<string, string>> = {
   'cross-origin-opener-policy': 'same-origin',
 };
 
-/** Adds the routes. @param look gives what the page shows; see `src/main/page-look.ts` */
+/** Adds the routes. @param look gives what the page shows; see `src/main/process/cluster-overview.ts` */
 export function addPage(
   app: FastifyInstance,
   look: (authorization: string | undefined) => Promise<object>,

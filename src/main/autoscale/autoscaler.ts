@@ -20,7 +20,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Controller } from '../../autoscale/controller.ts';
 import type { Decision } from '../../autoscale/decision-log.ts';
 import { Meters } from '../../autoscale/samples.ts';
-import type { Lookout, Sight } from './lookout.ts';
+import type { Lookout, Sight } from './metrics-poller.ts';
 import type { Instance, Provisioner } from './provisioner.ts';
 import { situationOf } from './situation.ts';
 

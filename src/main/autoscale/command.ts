@@ -4,12 +4,12 @@
  */
 
 import { Controller } from '../../autoscale/controller.ts';
-import { findSeeds, loginOf, type Output, type SeedOptions } from '../cluster-seeds.ts';
-import { problemLines } from '../config.ts';
-import { EXIT } from '../exit-codes.ts';
+import { findSeeds, loginOf, type Output, type SeedOptions } from '../cli/cluster-seeds.ts';
+import { EXIT } from '../common/exit-codes.ts';
+import { problemLines } from '../config/config.ts';
 import { Autoscaler } from './autoscaler.ts';
 import { decisionLine, deedLine } from './decision-lines.ts';
-import { Lookout } from './lookout.ts';
+import { Lookout } from './metrics-poller.ts';
 import { AutoscalePage, listenAddressOf } from './page.ts';
 import type { Provisioner } from './provisioner.ts';
 import { type AutoscaleConfig, loadAutoscale } from './settings.ts';

@@ -5,11 +5,11 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { Controller } from '../../autoscale/controller.ts';
-import type { Output } from '../cluster-seeds.ts';
-import type { Crew, Hand } from '../dev-crew.ts';
-import { addressWords, type Login } from '../http-call.ts';
+import type { Output } from '../cli/cluster-seeds.ts';
+import { addressWords, type Login } from '../common/http-call.ts';
+import type { Crew, Hand } from '../dev/supervisor.ts';
 import { autoscalerOf } from './command.ts';
-import { Lookout } from './lookout.ts';
+import { Lookout } from './metrics-poller.ts';
 import type { Instance, Provisioner } from './provisioner.ts';
 import type { AutoscaleConfig } from './settings.ts';
 

@@ -8,16 +8,16 @@
 
 import { existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { LevelDbReader, levelDbDirectory } from '../../adapters/leveldb/database.ts';
 import { SecureRandom } from '../../adapters/random.ts';
-import { DiskStorage, storeDirectory } from '../../adapters/storage-disk.ts';
+import { DiskStorage, storeDirectory } from '../../adapters/storage/disk-storage.ts';
+import { LevelDbReader, levelDbDirectory } from '../../adapters/storage/leveldb/database.ts';
 import { storedTopology } from '../../node/topology/topology-note.ts';
 import { LOG_SILENT } from '../../ports/log.ts';
 import type { Topology } from '../../topology/topology.ts';
-import type { Output } from '../cluster-seeds.ts';
-import { departureOf } from '../departure.ts';
-import { notedMembers } from '../identity-file.ts';
-import { isOfEarlierRelease } from '../open-storage.ts';
+import type { Output } from '../cli/cluster-seeds.ts';
+import { departureOf } from '../process/departure.ts';
+import { notedMembers } from '../process/identity-file.ts';
+import { isOfEarlierRelease } from '../process/open-storage.ts';
 
 export interface PodStartOptions {
   /** The id of the node: the name of the pod. */

@@ -7,10 +7,10 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { findSeeds, loginOf, type Output, type SeedOptions } from '../cluster-seeds.ts';
-import { EXIT } from '../exit-codes.ts';
+import { findSeeds, loginOf, type Output, type SeedOptions } from '../cli/cluster-seeds.ts';
+import { EXIT } from '../common/exit-codes.ts';
 import { kubernetesProvisioner } from './kubernetes.ts';
-import { Lookout } from './lookout.ts';
+import { Lookout } from './metrics-poller.ts';
 import type { Provisioner } from './provisioner.ts';
 
 export interface PodStopOptions extends SeedOptions {

@@ -1,13 +1,13 @@
 /**
  * The settings of the autoscaler as flags, variables and a YAML file, one table for all of them: `dure autoscale`
- * and `dure dev --autoscale` take them, and the table in docs/autoscaling.md is made from it.
+ * and `dure dev --autoscale` take them, and the table in docs/operating/autoscaling.md is made from it.
  */
 
 import { readFileSync } from 'node:fs';
 import { parse } from 'yaml';
 import { AUTOSCALE_DEFAULTS, type AutoscaleSettings, settingsProblems } from '../../autoscale/settings.ts';
-import { type Problem, suggestion } from '../config-sources.ts';
-import { bytes, duration, integer, type Kind, number, show } from '../config-values.ts';
+import { type Problem, suggestion } from '../config/sources.ts';
+import { bytes, duration, integer, type Kind, number, show } from '../config/values.ts';
 
 export interface AutoscaleConfig extends AutoscaleSettings {
   /** Between two looks at the cluster. */

@@ -15,7 +15,7 @@
 
 import { durationWords } from '../../base/words.ts';
 import type { TopologyAnswer } from '../../http/api/topology-json.ts';
-import type { Sight } from './lookout.ts';
+import type { Sight } from './metrics-poller.ts';
 import type { Instance } from './provisioner.ts';
 
 export interface Situation {

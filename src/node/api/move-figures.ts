@@ -1,4 +1,4 @@
-/** What a node tells of the rows it fetches and gives away while owners change; see `move-handler.ts`. */
+/** What a node tells of the rows it fetches and gives away while owners change; see `src/node/rebalancing/move-handler.ts`. */
 
 /** How far this node has come with the change under way. Zeros when there is none. */
 export interface MoveFigures {

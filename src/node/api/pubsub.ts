@@ -1,5 +1,5 @@
 /**
- * Publish and subscribe, as upper layers see it. What is promised is told in docs/publish-subscribe.md.
+ * Publish and subscribe, as upper layers see it. What is promised is told in docs/coding/publish-subscribe.md.
  */
 
 import type { ByteString } from '../../base/bytes.ts';

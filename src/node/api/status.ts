@@ -314,7 +314,7 @@ export interface PartitionsStatus {
   readonly strays: number;
 }
 
-/** A change of the members, or of what they weigh, that is under way; see docs/design/topology.md. */
+/** A change of the members, or of what they weigh, that is under way; see docs/internals/topology.md. */
 export interface ChangeStatus {
   readonly kind: ChangeKind;
   /** Members that come, or go, or whose weight changes. */

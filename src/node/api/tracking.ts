@@ -1,6 +1,6 @@
 /**
  * Tracking, as upper layers see it: clients that keep values are told when those are old. What is promised is told in
- * docs/client-side-caching.md.
+ * docs/coding/client-side-caching.md.
  */
 
 import type { ByteString } from '../../base/bytes.ts';

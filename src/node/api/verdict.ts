@@ -338,7 +338,7 @@ function hintReasons({ node, hints, members, partitions }: Findings, reasons: St
   }
 }
 
-/** Looked into by `hint-mender.ts`; what another copy made up for is not counted any more. */
+/** Looked into by `src/node/handoff/hint-repair.ts`; what another copy made up for is not counted any more. */
 function unreadableReason({ node, hints }: Findings, reasons: StatusReason[]): void {
   if (hints === undefined || hints.unreadable === 0) return;
   const { unreadable } = hints;

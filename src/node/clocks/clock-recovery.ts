@@ -3,7 +3,7 @@
  *
  * A node whose clock is behind a timestamp that it has already used cannot write: a new timestamp would either lose against older
  * writes or be refused by its peers as too far ahead. If that lasts and its peers do not contradict its clock, the node raises the
- * offset of the whole cluster to close the gap (`docs/design/clocks.md`).
+ * offset of the whole cluster to close the gap (`docs/internals/clocks.md`).
  */
 
 import type { ByteReader } from '../../base/bytes.ts';

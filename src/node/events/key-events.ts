@@ -36,7 +36,7 @@ import type { NodeOptions } from '../api/options.ts';
 import { type PubSubApi, TOPIC_CHANNEL } from '../api/pubsub.ts';
 import type { Policies } from '../requests/policies.ts';
 import type { Requests } from '../requests/requests.ts';
-import { isSiblingsPolicy } from '../requests/shown.ts';
+import { isSiblingsPolicy } from '../requests/visible-value.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { ExpiryWatch } from './expiry-watch.ts';
 

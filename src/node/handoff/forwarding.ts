@@ -5,7 +5,7 @@
  * row, for the others it makes a hint each. Only when all of these are durable the old hint is deleted; where one
  * cannot be taken the old one stays, and is tried again later.
  *
- * It goes by who owns after the change that is under way (docs/design/topology.md, "Ex-owners"): what is handed to an
+ * It goes by who owns after the change that is under way (docs/internals/topology.md, "Ex-owners"): what is handed to an
  * owner who goes, after those who come in its place asked it for all it had, would go with it. As long as reads ask
  * that owner it gets its hint nevertheless, but only when there are hints for the others. Reference hints are deleted:
  * the row is on a replica, and the others were or are compared with it.
@@ -25,8 +25,8 @@ import { rowKeySlot } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { rowTime } from '../../rows/row.ts';
 import type { HintWaiter } from '../shared/hints.ts';
-import type { HintBook } from './hint-book.ts';
 import { hintKey, hintRowKey, hintsEndOf } from './hint-keys.ts';
+import type { HintBook } from './hint-registry.ts';
 import type { HintTarget } from './hint-target.ts';
 
 /** Hints whose keys are read at a time. */
@@ -197,7 +197,7 @@ export class Forwarding {
     const claim = book.claimOf(id, slot);
     if (claim === 'stays') return;
     const row = this.#pendingForward(id, rowKey);
-    // What cannot be read is looked into by `src/node/handoff/hint-mender.ts`, whoever it was for.
+    // What cannot be read is looked into by `src/node/handoff/hint-repair.ts`, whoever it was for.
     if (row === undefined) return;
     const to = owners(slot);
     if (row === null && claim === 'goes') return;

@@ -14,8 +14,8 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import type { Budget } from '../shared/throttle.ts';
-import type { HintBook } from './hint-book.ts';
 import { hintKey, hintRowKey, hintsEndOf } from './hint-keys.ts';
+import type { HintBook } from './hint-registry.ts';
 
 /** Rows and bytes on their way to one target at most. */
 export const HANDOFF_WINDOW_ROWS = 64;

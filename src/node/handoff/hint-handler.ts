@@ -1,7 +1,7 @@
 /**
  * Takes in rows for members that are away, and hands them over when they are back.
  *
- * The book (`src/node/handoff/hint-book.ts`) keeps them, a handoff a target (`src/node/handoff/handoff.ts`) decides
+ * The book (`src/node/handoff/hint-registry.ts`) keeps them, a handoff a target (`src/node/handoff/handoff.ts`) decides
  * what goes when; this handler is their hands: it reads HINT messages, sends rows as flights with a
  * deadline, looks at who is live, and says how large the van may be while clients are waiting. When
  * members or owners change it has hints addressed anew (`src/node/handoff/forwarding.ts`).
@@ -24,13 +24,13 @@ import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, observeRow, timestampNow } from '../shared/context.ts';
-import { Flight } from '../shared/flights.ts';
+import { Flight } from '../shared/in-flight-requests.ts';
 import { OwedStored } from '../shared/owed-stored.ts';
 import { Forwarding } from './forwarding.ts';
 import type { Delivery } from './handoff.ts';
 import { HANDOFF_WINDOW_ROWS, Handoff } from './handoff.ts';
-import type { HintBook } from './hint-book.ts';
-import { HintMender } from './hint-mender.ts';
+import type { HintBook } from './hint-registry.ts';
+import { HintMender } from './hint-repair.ts';
 import type { HintClaim } from './hint-target.ts';
 
 /** With so many requests under way here, half as many rows are under way in a handoff. */

@@ -52,7 +52,7 @@ export class Link {
   goodbyeSequence: number | undefined = undefined;
   /**
    * Acknowledgements that wait until it told what it remembers of our disk, and that is durable; undefined from then on
-   * (`docs/design/lost-disks.md`).
+   * (`docs/internals/lost-disks.md`).
    */
   withheld: StoredWaiter[] | undefined = undefined;
   /** Number of the last frame sent to it in this run. */

@@ -5,7 +5,7 @@
  * member that is away is not waited for: every few seconds each node compares the digest of its rules with that of
  * another, the next on its list; if these differ, both send all their rules and merge them
  * (`src/coordinator/policy-document.ts` says why all end up the same; why nobody votes on them is
- * docs/design/policies.md).
+ * docs/internals/policies.md).
  *
  * While nothing was ever set at run time nothing is compared.
  */

@@ -6,7 +6,7 @@
  * subscriber gets it. A message goes from the node it was published at straight to those with receivers, and each says
  * how many it had. Nothing is kept or repeated: what is on its way when a connection breaks is lost.
  *
- * Why interest is told, and messages are not sent to everybody: docs/design/publish-subscribe.md.
+ * Why interest is told, and messages are not sent to everybody: docs/internals/publish-subscribe.md.
  */
 
 import { BYTES_EMPTY, type ByteReader, type ByteString, type ByteWriter } from '../../base/bytes.ts';

@@ -3,7 +3,7 @@
  *
  * Storing a row of such a partition marks it; for the partitions that belong here, which is nearly all, that costs one
  * look at a list. The marks are not kept on disk: after a start, and when storage has found damage, every partition
- * that is not held here is looked at once (`orphaned-rows.ts`).
+ * that is not held here is looked at once (`src/node/rebalancing/orphaned-rows.ts`).
  */
 
 import { SLOT_COUNT } from '../../ring/slots.ts';

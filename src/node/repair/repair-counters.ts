@@ -6,7 +6,7 @@ import type { RepairFigures } from '../api/repair-demand.ts';
 import type { RepairStatus } from '../api/status.ts';
 import type { Descents } from './descent.ts';
 import type { PartitionOutcome } from './outcome.ts';
-import type { PeerBook } from './peer-book.ts';
+import type { PeerBook } from './peer-state.ts';
 import type { ResponderFigures } from './responder.ts';
 
 /** The share of time is told over the last so many milliseconds. */

@@ -2,7 +2,7 @@
  * The repair handler: anti-entropy of this node. It says what is compared with whom and when, gives the other parts
  * of `src/node/repair/` storage, frames and time, and keeps the figures.
  *
- * For each member `peer-book.ts` lists what is shared with it; when a batch of a round is due, or somebody asks, a
+ * For each member `peer-state.ts` lists what is shared with it; when a batch of a round is due, or somebody asks, a
  * session compares it, a few at a time; questions of other nodes' sessions are answered by `responder.ts`, which
  * remembers nothing. The time all of it takes is bounded by `repairShareMax` (`repair-rows.ts`).
  *
@@ -29,7 +29,7 @@ import type { NodeContext } from '../shared/context.ts';
 import { timestampNow } from '../shared/context.ts';
 import { Descents } from './descent.ts';
 import type { PartitionOutcome } from './outcome.ts';
-import { PeerBook } from './peer-book.ts';
+import { PeerBook } from './peer-state.ts';
 import { awayError, busyError, changedError, RepairCalls, strangeError } from './repair-calls.ts';
 import { RepairCounters, repairStatus } from './repair-counters.ts';
 import { RepairRows } from './repair-rows.ts';

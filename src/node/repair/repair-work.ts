@@ -4,7 +4,7 @@
  */
 
 import type { CodedError } from '../../base/errors.ts';
-import type { PeerBook } from './peer-book.ts';
+import type { PeerBook } from './peer-state.ts';
 import type { RepairRun } from './repair-run.ts';
 import type { Session } from './session.ts';
 

@@ -9,9 +9,10 @@ import { reachableNodes } from '../../coordinator/plan.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { quorumOf } from '../../coordinator/policy.ts';
 import { KEY_BYTES_MAX, type RequestOptions } from '../api/api.ts';
+import type { StrictSlots } from '../consensus/slot-consensus.ts';
 import { clockDoubtedError, type NodeContext } from '../shared/context.ts';
+import type { Rounds } from './batches/update-batches.ts';
 import type { Policies } from './policies.ts';
-import type { Rounds } from './rounds.ts';
 
 export class Admission {
   readonly #context: NodeContext;
@@ -134,4 +135,13 @@ export class Admission {
 export function notAReplica(outcome: 'fail' | 'none'): CodedError {
   const message = 'this node is no replica of the key by the topology it knows; nothing was done; try again';
   return new CodedError('unavailable', outcome, message);
+}
+
+/** What reads, writes and updates share. */
+export interface RequestParts {
+  readonly context: NodeContext;
+  readonly policies: Policies;
+  readonly admission: Admission;
+  readonly rounds: Rounds;
+  readonly strict: StrictSlots;
 }

@@ -9,7 +9,7 @@ import type { RowBody } from '../../rows/row.ts';
 import { KIND_STRING, KIND_TOMBSTONE } from '../../rows/row.ts';
 import type { UpdateReply } from '../api/api.ts';
 import { UpdateError } from '../api/api.ts';
-import type { ScriptBook } from '../shared/script-book.ts';
+import type { ScriptBook } from '../shared/script-registry.ts';
 
 /** Status of a FORWARD_REPLY: what its body holds. */
 export const STATUS_NONE = 0;

@@ -22,9 +22,8 @@ import { elementsOf, isAliveInPart, seriesIn } from '../../rows/parts.ts';
 import { BODY_TOMBSTONE, isRowIntact, isTombstone, type Row, rowTime } from '../../rows/row.ts';
 import { liveSet, rowOfVersions, versionsOfRow } from '../../rows/siblings.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { ReadFlight } from './read-flight.ts';
-import { WriteFlight } from './write-flight.ts';
-import { nextStamp } from './write-parts.ts';
+import { ReadFlight } from './quorum/quorum-read.ts';
+import { nextStamp, WriteFlight } from './quorum/quorum-write.ts';
 
 const rowsPerTick = 12;
 const timeoutMs = 5000;

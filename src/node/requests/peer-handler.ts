@@ -9,8 +9,8 @@ import { CodedError } from '../../base/errors.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { ReadCore } from '../../coordinator/read-core.ts';
-import { horizonOfRow, mergeHanded } from '../../replica/hand.ts';
 import { mayListAll } from '../../replica/partition-readiness.ts';
+import { horizonOfRow, mergeHanded } from '../../replica/read-repair-write.ts';
 import type { ReadWaiter, StoredWaiter } from '../../replica/replica.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
@@ -42,6 +42,7 @@ import { knowsRecords } from '../peers/protocol-5.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, losesToFuture, observeRow, observeStamp } from '../shared/context.ts';
 import { OwedStored } from '../shared/owed-stored.ts';
+import { GuardHandler } from './batches/conditional-write-handler.ts';
 import {
   readUpdateCall,
   readWriteCall,
@@ -53,8 +54,7 @@ import {
   STATUS_WRITTEN,
   writeReply,
 } from './forward-codec.ts';
-import { GuardHandler } from './guard-handler.ts';
-import type { LocalScans } from './local-scans.ts';
+import type { LocalScans } from './keyspace/local-scans.ts';
 import type { Requests } from './requests.ts';
 
 /** Owes a peer the answer to a READ: at once, or when the row is durable if its time is not over by then. */

@@ -24,17 +24,17 @@ import type {
   ValuesDone,
   VersionsDone,
 } from '../api/api.ts';
+import type { StrictSlots } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
-import type { StrictSlots } from '../strict/strict-slots.ts';
+import type { RequestParts } from './admission.ts';
 import { type Admission, notAReplica } from './admission.ts';
-import { ForwardFlight, orByOther } from './forward-flight.ts';
+import type { ProgramView } from './batches/transaction-view.ts';
+import type { Rounds } from './batches/update-batches.ts';
+import { ForwardFlight, orByOther } from './forwarded-request.ts';
 import type { Policies } from './policies.ts';
-import { ReadFlight } from './read-flight.ts';
-import type { RequestParts } from './request-parts.ts';
-import type { Rounds } from './rounds.ts';
-import { flushShown, shownRow, versionsShown } from './shown.ts';
+import { ReadFlight } from './quorum/quorum-read.ts';
 import type { Updates } from './updates.ts';
-import type { ProgramView } from './view.ts';
+import { flushShown, shownRow, versionsShown } from './visible-value.ts';
 import { argumentsOfWhole, WHOLE_NAME, wholeOf } from './whole-collection.ts';
 
 /** Reads that share a flight share its deadline, so theirs must lie this close, milliseconds. */

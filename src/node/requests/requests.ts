@@ -6,12 +6,12 @@
  */
 
 import type { RowKey } from '../../rows/key.ts';
+import type { StrictSlots } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
-import type { StrictSlots } from '../strict/strict-slots.ts';
 import { Admission } from './admission.ts';
+import { Rounds } from './batches/update-batches.ts';
 import type { Policies } from './policies.ts';
 import { Reads } from './reads.ts';
-import { Rounds } from './rounds.ts';
 import { Updates, type UpdateTable } from './updates.ts';
 import { Writes } from './writes.ts';
 

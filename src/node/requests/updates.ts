@@ -15,18 +15,18 @@ import type { RowKey } from '../../rows/key.ts';
 import { rowKeyUserKey } from '../../rows/key.ts';
 import { FORWARD_UPDATE } from '../../wire/messages.ts';
 import type { Program, RequestOptions, UpdateDone, UpdateFunction, UpdateReply } from '../api/api.ts';
+import type { StrictSlots } from '../consensus/slot-consensus.ts';
 import { knowsPrograms, programUnknown } from '../peers/protocol-5.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { deadlineError } from '../shared/context.ts';
 import { ServedByOther } from '../shared/served-by-other.ts';
-import type { StrictSlots } from '../strict/strict-slots.ts';
+import type { RequestParts } from './admission.ts';
 import { type Admission, notAReplica } from './admission.ts';
+import type { ProgramView } from './batches/transaction-view.ts';
+import type { Rounds } from './batches/update-batches.ts';
 import { type UpdateCall, writeUpdateCall } from './forward-codec.ts';
-import { type ForwardDone, ForwardFlight } from './forward-flight.ts';
+import { type ForwardDone, ForwardFlight } from './forwarded-request.ts';
 import type { Policies } from './policies.ts';
-import type { RequestParts } from './request-parts.ts';
-import type { Rounds } from './rounds.ts';
-import type { ProgramView } from './view.ts';
 import { WHOLE, WHOLE_NAME } from './whole-collection.ts';
 
 /** Arguments of one update, together: far below what a frame may hold. */

@@ -15,19 +15,18 @@ import type { RowBody } from '../../rows/row.ts';
 import { encodeRowPassing } from '../../rows/row.ts';
 import { FORWARD_WRITE } from '../../wire/messages.ts';
 import type { RequestOptions, UpdateDone, WriteDone, WriteProgress } from '../api/api.ts';
+import type { StrictSlots } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
-import type { StrictSlots } from '../strict/strict-slots.ts';
+import type { RequestParts } from './admission.ts';
 import { type Admission, notAReplica } from './admission.ts';
+import type { ProgramView } from './batches/transaction-view.ts';
+import type { Rounds } from './batches/update-batches.ts';
 import { writeWriteCall } from './forward-codec.ts';
-import { type ForwardDone, ForwardFlight, orByOther } from './forward-flight.ts';
-import { pairError } from './pair-limit.ts';
+import { type ForwardDone, ForwardFlight, orByOther } from './forwarded-request.ts';
 import type { Policies } from './policies.ts';
-import type { RequestParts } from './request-parts.ts';
-import type { Rounds } from './rounds.ts';
-import { isSiblingsPolicy, withDefaultExpiry } from './shown.ts';
-import type { ProgramView } from './view.ts';
-import { WriteFlight } from './write-flight.ts';
-import { nextStamp } from './write-parts.ts';
+import { nextStamp, WriteFlight } from './quorum/quorum-write.ts';
+import { pairError } from './size-limit.ts';
+import { isSiblingsPolicy, withDefaultExpiry } from './visible-value.ts';
 
 /** How far a write has come that nobody else is to hold. */
 const storedHere: WriteProgress = { acknowledgements: 1, settled: true };

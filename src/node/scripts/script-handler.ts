@@ -23,7 +23,7 @@ import type { ScriptsApi } from '../api/scripts.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link, Links } from '../peers/links.ts';
 import { knowsScripts } from '../peers/protocol-5.ts';
-import type { ScriptBook } from '../shared/script-book.ts';
+import type { ScriptBook } from '../shared/script-registry.ts';
 
 const noSource = new Uint8Array(0);
 

@@ -1,4 +1,4 @@
-/** What rounds ask of the large collections that their node coordinates (`open-collections.ts`). */
+/** What rounds ask of the large collections that their node coordinates (`src/node/collections/open-collections.ts`). */
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';

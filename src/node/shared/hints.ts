@@ -1,5 +1,5 @@
 /**
- * Rows kept for members that are away, as requests use them. `handoff/hint-book.ts` keeps them.
+ * Rows kept for members that are away, as requests use them. `src/node/handoff/hint-registry.ts` keeps them.
  */
 
 import type { ByteString } from '../../base/bytes.ts';

@@ -1,6 +1,6 @@
 /**
  * Flushes that have asked for this node's clock and not yet told their stamp. Until they do, the node gives no vote for a redo record:
- * that might be stamped above the flush, and made of values from before it. See docs/design/strict.md.
+ * that might be stamped above the flush, and made of values from before it. See docs/internals/consensus.md.
  */
 
 import type { NodeId } from '../../ports/transport.ts';

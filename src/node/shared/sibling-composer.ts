@@ -3,12 +3,12 @@
  *
  * A version vector says "all writes of this actor up to that one", so an actor must know all its earlier writes of
  * a key when it makes another. A replica does: its writes are durable here before anybody else hears of them
- * (`write-flight.ts`), and after a loss of its disk it is another actor. But whether its disk is the one it had it
+ * (`src/node/requests/quorum/quorum-write.ts`), and after a loss of its disk it is another actor. But whether its disk is the one it had it
  * knows only when every other member told. Until then, and after a damaged row was replaced by what others hold, it
  * writes *aside*: under an actor drawn for this stretch of its run, of which nothing can be forgotten. So it does
  * where it finds writes of itself that it has not made yet: somebody forged a context.
  *
- * A *guarded* change of a collection is held by another replica first (`guarded-flight.ts`). Its actor is drawn for this run too, and
+ * A *guarded* change of a collection is held by another replica first (`src/node/requests/batches/conditional-write.ts`). Its actor is drawn for this run too, and
  * is given up as soon as this node may lack one of its writes. With it goes the actor of changes that only reaffirm (`reaffirmingOf`).
  *
  * A stand-in does not know its earlier writes: its hint goes when it is handed over. It writes each time under a

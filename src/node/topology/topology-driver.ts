@@ -7,7 +7,7 @@
  * next, and the others, each a little later, if nothing comes of it.
  *
  * The one rule that must not be broken is kept here: nothing is proposed before every member knows, durably, the
- * epoch in force (docs/design/topology.md).
+ * epoch in force (docs/internals/topology.md).
  */
 
 import { CodedError } from '../../base/errors.ts';

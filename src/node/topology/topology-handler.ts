@@ -4,7 +4,7 @@
  * An epoch that this node is told is first stored durably, and only then in force here; every frame carries the epoch
  * of its sender, so it shows who does not know the latest yet, and that one is sent it. Epochs are proposed by the
  * driver (`topology-driver.ts`), voted on (`topology-votes.ts`) and spread (`topology-watch.ts`). The rules, and why
- * nothing is lost by them, are in docs/design/topology.md.
+ * nothing is lost by them, are in docs/internals/topology.md.
  *
  * An epoch goes into force here in this order: its note is durable; those who go by it are told, and have a
  * moment to say that they know (they hear nothing from us afterwards); the node adopts it; gossip says that this

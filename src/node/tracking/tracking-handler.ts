@@ -9,7 +9,7 @@
  * What may have been missed is not looked for: a node that lost frames, a peer, or its own place in the ring tells its
  * clients to drop everything, and so does one that a peer tells of such a thing.
  *
- * Why not otherwise: docs/design/client-side-caching.md.
+ * Why not otherwise: docs/internals/client-side-caching.md.
  */
 
 import type { ByteReader, ByteString } from '../../base/bytes.ts';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createZstdCompress, createZstdDecompress } from 'node:zlib';
-import { blockCompression, blockCompressionWith } from '../../../src/adapters/block-compression.ts';
+import { blockCompression, blockCompressionWith } from '../../../src/adapters/storage/block-compression.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { type Compression, unpacked } from '../../../src/engine/value-file.ts';
 

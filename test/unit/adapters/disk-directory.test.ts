@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { DirectoryDisk } from '../../../src/adapters/disk-directory.ts';
+import { DirectoryDisk } from '../../../src/adapters/storage/disk-directory.ts';
 import { diskConformance } from '../../conformance/disk.ts';
 
 // With -1 every write counts as slow, so all but the first of a file go to the pool.

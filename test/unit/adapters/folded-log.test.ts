@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { FOLD_MS, FoldedLog } from '../../../src/adapters/folded-log.ts';
+import { FOLD_MS, FoldedLog } from '../../../src/adapters/deduplicating-log.ts';
 import type { LogFields, LogLevel } from '../../../src/ports/log.ts';
 
 class Bench {

@@ -15,11 +15,11 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { type ConvertOptions, convert } from '../../../src/adapters/leveldb/convert.ts';
-import { hasLevelDb, LevelDbReader } from '../../../src/adapters/leveldb/database.ts';
-import { readLoss } from '../../../src/adapters/loss-note.ts';
 import { SecureRandom } from '../../../src/adapters/random.ts';
-import { DiskStorage } from '../../../src/adapters/storage-disk.ts';
+import { DiskStorage } from '../../../src/adapters/storage/disk-storage.ts';
+import { type ConvertOptions, convert } from '../../../src/adapters/storage/leveldb/convert.ts';
+import { hasLevelDb, LevelDbReader } from '../../../src/adapters/storage/leveldb/database.ts';
+import { readLoss } from '../../../src/adapters/storage/loss-marker.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import type { StorageEntry } from '../../../src/ports/storage.ts';

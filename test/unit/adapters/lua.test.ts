@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { LuaScripts } from '../../../src/adapters/lua/lua-scripts.ts';
+import { LuaScripts } from '../../../src/adapters/lua/scripts.ts';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { LOG_SILENT, type Log } from '../../../src/ports/log.ts';
 import type { ScriptHost } from '../../../src/ports/scripts.ts';

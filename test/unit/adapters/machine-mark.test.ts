@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { bootTime, MachineMark } from '../../../src/adapters/machine-mark.ts';
+import { bootTime, MachineMark } from '../../../src/adapters/storage/boot-marker.ts';
 
 it('tells a later boot from a killed process by the time of the boot', (test) => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-mark-'));

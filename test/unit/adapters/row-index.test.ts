@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { ROW_WORDS, RowTable } from '../../../src/adapters/row-table.ts';
+import { ROW_WORDS, RowTable } from '../../../src/adapters/storage/row-table.ts';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { KeyWords } from '../../../src/base/key-words.ts';
 import { Prng } from '../../../src/base/prng.ts';

@@ -7,9 +7,9 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { readLoss, writeLoss } from '../../../src/adapters/loss-note.ts';
 import { SecureRandom } from '../../../src/adapters/random.ts';
-import { DiskStorage } from '../../../src/adapters/storage-disk.ts';
+import { DiskStorage } from '../../../src/adapters/storage/disk-storage.ts';
+import { readLoss, writeLoss } from '../../../src/adapters/storage/loss-marker.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import type { Durability } from '../../../src/ports/storage.ts';
 

@@ -6,7 +6,7 @@ import {
   MemoryStorage,
   type MemoryStorageOptions,
   rowOverheadBytes,
-} from '../../../src/adapters/storage-memory.ts';
+} from '../../../src/adapters/storage/memory-storage.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import type { Clock } from '../../../src/ports/clock.ts';

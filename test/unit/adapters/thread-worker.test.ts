@@ -8,8 +8,12 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { Worker } from 'node:worker_threads';
-import { engineParts } from '../../../src/adapters/engine-parts.ts';
-import { startThread, ThreadWorker, type ThreadWorkerOptions } from '../../../src/adapters/thread-worker.ts';
+import { engineParts } from '../../../src/adapters/storage/engine-dependencies.ts';
+import {
+  startThread,
+  ThreadWorker,
+  type ThreadWorkerOptions,
+} from '../../../src/adapters/storage/thread-worker.ts';
 import type { ByteString } from '../../../src/base/bytes.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
@@ -204,7 +208,7 @@ for (const ending of ['', 'await new Promise((done) => storage.close(done));']) 
     t.after(() => rmSync(directory, { recursive: true }));
     const source = (path: string): string => JSON.stringify(import.meta.resolve(`../../../src/${path}`));
     const program = `
-      import { DiskStorage } from ${source('adapters/storage-disk.ts')};
+      import { DiskStorage } from ${source('adapters/storage/disk-storage.ts')};
       import { SecureRandom } from ${source('adapters/random.ts')};
       process.on('worker', () => console.log('thread'));
       const log = { write: (_level, event) => console.log(event) };

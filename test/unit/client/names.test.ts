@@ -76,9 +76,10 @@ test('so it is where a client or a node is made', async () => {
 });
 
 test('all options of the guide are known, and no others but those for tests', () => {
-  const guide = readFileSync(new URL('../../../docs/client.md', import.meta.url), 'utf8').split(
-    '## Options',
-  )[1]!;
+  const guide = readFileSync(
+    new URL('../../../docs/coding/typescript-client.md', import.meta.url),
+    'utf8',
+  ).split('## Options')[1]!;
   const rows = [...guide.matchAll(/^\| (`.*?) \|/gm)].flatMap(([, cell]) => cell!.match(/[\w.]+/g)!);
   assert.ok(rows.length > 20, `${rows.length} options`);
   const inner = (section: string): string[] =>

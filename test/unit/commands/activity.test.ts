@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { ByteString } from '../../../src/base/bytes.ts';
 import { Prng } from '../../../src/base/prng.ts';
-import { Activity } from '../../../src/commands/activity.ts';
-import { Statistics } from '../../../src/commands/statistics.ts';
+import { Activity } from '../../../src/commands/monitoring/activity.ts';
+import { Statistics } from '../../../src/commands/monitoring/statistics.ts';
 
 const key = (name: string): ByteString => name as ByteString;
 

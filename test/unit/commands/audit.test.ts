@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Audit, type AuditLevel } from '../../../src/commands/audit.ts';
-import { Dispatcher } from '../../../src/commands/dispatch.ts';
+import { Audit, type AuditLevel } from '../../../src/commands/acl/audit.ts';
+import { Dispatcher } from '../../../src/commands/dispatcher.ts';
 import type { Log } from '../../../src/ports/log.ts';
 import { FakeClient, FakeFacts } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';

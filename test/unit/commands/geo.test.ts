@@ -10,7 +10,7 @@ import {
   positionOfScore,
   scoreOfPosition,
   scoresAround,
-} from '../../../src/commands/geo-position.ts';
+} from '../../../src/commands/geo/geohash.ts';
 import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { type Footprint, type KeyMode, Lane } from '../../../src/commands/lane.ts';
+import { type Footprint, type KeyMode, Lane } from '../../../src/commands/core/pipeline-order.ts';
 
 class Car implements Footprint {
   started = false;

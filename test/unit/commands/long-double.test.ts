@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { addLongDoubles, formatLongDouble, parseLongDouble } from '../../../src/commands/long-double.ts';
+import { addLongDoubles, formatLongDouble, parseLongDouble } from '../../../src/commands/core/long-double.ts';
 
 function sum(a: string, b: string): string {
   const total = addLongDoubles(parseLongDouble(a)!, parseLongDouble(b)!);

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { logSettings } from '../../../src/commands/log-settings.ts';
+import { logSettings } from '../../../src/commands/monitoring/log-settings.ts';
 import { FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { LocalCommands } from '../../../embed/local-commands.ts';
-import { GROUP_KEYS_MAX } from '../../../src/commands/key-groups.ts';
+import { GROUP_KEYS_MAX } from '../../../src/commands/core/key-groups.ts';
 import { POLICY_PRESETS } from '../../../src/coordinator/policy.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { showReply } from '../../support/fake-facts.ts';

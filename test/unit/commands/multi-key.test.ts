@@ -7,10 +7,10 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { loadWithBug } from '../../../sim/bugs/load.ts';
-import type { CommandSpec } from '../../../src/commands/command.ts';
-import type { Dispatcher } from '../../../src/commands/dispatch.ts';
-import { COMMANDS } from '../../../src/commands/table.ts';
+import { loadWithBug } from '../../../sim/mutants/load.ts';
+import type { CommandSpec } from '../../../src/commands/core/command.ts';
+import type { Dispatcher } from '../../../src/commands/dispatcher.ts';
+import { COMMANDS } from '../../../src/commands/metadata.ts';
 import type { PolicyPreset } from '../../../src/coordinator/policy.ts';
 import { MULTI_KEY_SAMPLES, SCRIPTS_TO_LOAD, type States } from '../../support/multi-key-commands.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
@@ -101,8 +101,8 @@ function namesSeveralKeys({ keys }: CommandSpec): boolean {
 }
 
 async function dispatcherWith(bug: string): Promise<typeof Dispatcher> {
-  type Module = typeof import('../../../src/commands/dispatch.ts');
-  return (await loadWithBug<Module>(bug, 'src/commands/dispatch.ts')).Dispatcher;
+  type Module = typeof import('../../../src/commands/dispatcher.ts');
+  return (await loadWithBug<Module>(bug, 'src/commands/dispatcher.ts')).Dispatcher;
 }
 
 describe('commands of several keys in one slot', () => {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
-import { encodeReplies, ReplyList } from '../../../src/commands/transaction-codec.ts';
+import { encodeReplies, ReplyList } from '../../../src/commands/transactions/codec.ts';
 import { type MapReply, NULL_ARRAY, OK, type RespValue } from '../../../src/resp/value.ts';
 import { type FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';

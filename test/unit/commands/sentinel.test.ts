@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { SentinelEvents } from '../../../src/commands/sentinel-events.ts';
+import { SentinelEvents } from '../../../src/commands/cluster/sentinel-events.ts';
 import { FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { utf8Text } from '../../../src/base/bytes.ts';
-import { integerSetting, memoryBytesOf } from '../../../src/commands/settings.ts';
+import { integerSetting, memoryBytesOf } from '../../../src/commands/server/config-parameters.ts';
 import type { MapReply, RespValue, VerbatimReply } from '../../../src/resp/value.ts';
 import { FakeClient, fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';

@@ -3,7 +3,12 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { Prng } from '../../../src/base/prng.ts';
-import { compareScored, scoredBetween, scoreOf, setScore } from '../../../src/commands/score-order.ts';
+import {
+  compareScored,
+  scoredBetween,
+  scoreOf,
+  setScore,
+} from '../../../src/commands/sorted-sets/score-order.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { KIND_SORTED_SET } from '../../../src/rows/names.ts';
 import { STAMP_NONE } from '../../../src/rows/row.ts';

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { Prng } from '../../../src/base/prng.ts';
-import { ID_MAX, ID_MIN, idOf, Stream } from '../../../src/commands/stream.ts';
+import { ID_MAX, ID_MIN, idOf, Stream } from '../../../src/commands/streams/data-model.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { mergeRows } from '../../../src/rows/merge.ts';

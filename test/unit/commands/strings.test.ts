@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { UPDATES } from '../../../src/commands/updates.ts';
+import { UPDATES } from '../../../src/commands/strings/updates.ts';
 import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 

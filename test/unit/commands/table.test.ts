@@ -3,11 +3,11 @@ import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { commandsDocument } from '../../../scripts/commands-document.ts';
 import { utf8Bytes } from '../../../src/base/bytes.ts';
-import type { CommandSpec } from '../../../src/commands/command.ts';
-import { CommandTable } from '../../../src/commands/command-table.ts';
+import type { CommandSpec } from '../../../src/commands/core/command.ts';
+import { CommandTable } from '../../../src/commands/core/command-lookup.ts';
+import { parseSyntax, syntaxForPeople } from '../../../src/commands/core/syntax.ts';
 import { HANDLERS, INSTANTS } from '../../../src/commands/handlers.ts';
-import { parseSyntax, syntaxForPeople } from '../../../src/commands/syntax.ts';
-import { COMMANDS } from '../../../src/commands/table.ts';
+import { COMMANDS } from '../../../src/commands/metadata.ts';
 
 /** The commands that must be there. */
 const required =
@@ -77,8 +77,8 @@ describe('the command table', () => {
     });
   });
 
-  it('is what docs/commands.md says', () => {
-    const file = new URL('../../../docs/commands.md', import.meta.url);
+  it('is what docs/reference/commands.md says', () => {
+    const file = new URL('../../../docs/reference/commands.md', import.meta.url);
     assert.equal(readFileSync(file, 'utf8'), commandsDocument(), 'run `npm run commands:doc`');
   });
 });

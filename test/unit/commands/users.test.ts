@@ -5,13 +5,13 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { loadWithBug } from '../../../sim/bugs/load.ts';
+import { loadWithBug } from '../../../sim/mutants/load.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import type { Dispatcher } from '../../../src/commands/dispatch.ts';
+import type { Dispatcher } from '../../../src/commands/dispatcher.ts';
 import { FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 
-const file = 'src/commands/dispatch.ts';
+const file = 'src/commands/dispatcher.ts';
 
 interface Scene {
   readonly node: FakeNode;
@@ -86,7 +86,7 @@ describe('a user with keys of one prefix', () => {
   for (const bug of [undefined, 'pipeline-asked-once']) {
     it(`is asked for each command that is carried out together with others${bug === undefined ? '' : ', which a bug shows'}`, async () => {
       const broken =
-        bug && (await loadWithBug<typeof import('../../../src/commands/dispatch.ts')>(bug, file));
+        bug && (await loadWithBug<typeof import('../../../src/commands/dispatcher.ts')>(bug, file));
       const { node, bob, admin } = scene(broken ? broken.Dispatcher : undefined);
       node.holds = true;
       const [first, ...others] = [

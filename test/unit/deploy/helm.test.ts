@@ -17,7 +17,7 @@ import * as rbac from 'kubernetes-models/rbac.authorization.k8s.io/v1';
 import * as core from 'kubernetes-models/v1';
 import { parse } from 'yaml';
 import { AUTOSCALE_SETTINGS, loadAutoscale } from '../../../src/main/autoscale/settings.ts';
-import { loadConfig, type NodeConfig } from '../../../src/main/config.ts';
+import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
 import { CHART, type Manifest, renderChart as render, type Values } from '../../support/helm.ts';
 import { skipWithout } from '../../support/tools.ts';
 

@@ -11,7 +11,7 @@ import { createNodeWith } from '../../../embed/node.ts';
 import { planOf } from '../../../embed/options.ts';
 import { SystemClock } from '../../../src/adapters/clock.ts';
 import { SecureRandom } from '../../../src/adapters/random.ts';
-import { MemoryStorage } from '../../../src/adapters/storage-memory.ts';
+import { MemoryStorage } from '../../../src/adapters/storage/memory-storage.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { freePortBase } from '../../support/ports.ts';

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { loadWithBug } from '../../../sim/bugs/load.ts';
 import type { SimVolume } from '../../../sim/disk-volume.ts';
+import { loadWithBug } from '../../../sim/mutants/load.ts';
 import { seed } from '../../support/seed.ts';
 import { everyStep, lives } from './crash-lives.ts';
 

@@ -2,7 +2,7 @@
 
 import { SimVolume, VOLUME_PROFILE_CALM, type VolumeProfile } from '../../../sim/disk-volume.ts';
 import { Schedule } from '../../../sim/schedule.ts';
-import { blockCompression } from '../../../src/adapters/block-compression.ts';
+import { blockCompression } from '../../../src/adapters/storage/block-compression.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { type EngineOptions, EngineStorage } from '../../../src/engine/storage.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { blockCompression } from '../../../src/adapters/block-compression.ts';
+import { blockCompression } from '../../../src/adapters/storage/block-compression.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { type Job, JobRunner } from '../../../src/engine/job.ts';
 import { load } from '../../../src/engine/load.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { blockCompression } from '../../../src/adapters/block-compression.ts';
+import { blockCompression } from '../../../src/adapters/storage/block-compression.ts';
 import { openStore } from '../../../src/engine/recovery.ts';
 import { finderOf } from '../../../src/engine/run.ts';
 import { EngineWorld } from './engine-world.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { loadWithBug } from '../../../sim/bugs/load.ts';
+import { loadWithBug } from '../../../sim/mutants/load.ts';
 import { type ByteString, byteString } from '../../../src/base/bytes.ts';
 import type { Prng } from '../../../src/base/prng.ts';
 import { VALUE_HEAD_BYTES } from '../../../src/ports/storage.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type MergeRun, nextMerge, runsMax } from '../../../src/engine/policy.ts';
+import { type MergeRun, nextMerge, runsMax } from '../../../src/engine/compaction-policy.ts';
 
 /** Does `work` bytes of merging, a piece at a time, as `merge` does: what is merged of the runs lies behind them. */
 function merge(runs: MergeRun[], work: number): void {

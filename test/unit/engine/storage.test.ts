@@ -3,9 +3,9 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { blockCompression } from '../../../src/adapters/block-compression.ts';
-import { DirectoryDisk } from '../../../src/adapters/disk-directory.ts';
 import { SecureRandom } from '../../../src/adapters/random.ts';
+import { blockCompression } from '../../../src/adapters/storage/block-compression.ts';
+import { DirectoryDisk } from '../../../src/adapters/storage/disk-directory.ts';
 import { EngineStorage } from '../../../src/engine/storage.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { storageConformance } from '../../conformance/storage.ts';

@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { loadWithBug } from '../../../sim/bugs/load.ts';
+import { loadWithBug } from '../../../sim/mutants/load.ts';
 import type { ByteString } from '../../../src/base/bytes.ts';
-import { runsMax } from '../../../src/engine/policy.ts';
+import { runsMax } from '../../../src/engine/compaction-policy.ts';
 import { LocalWorker } from '../../../src/engine/worker.ts';
 import { seed } from '../../support/seed.ts';
 import { EngineWorld } from './engine-world.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { loadWithBug } from '../../../sim/bugs/load.ts';
+import { loadWithBug } from '../../../sim/mutants/load.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { Forwarding } from '../../../src/node/handoff/forwarding.ts';

@@ -1,6 +1,6 @@
 /** A book of hints on a real replica, on a storage that completes at once. */
 
-import { HintBook } from '../../../src/node/handoff/hint-book.ts';
+import { HintBook } from '../../../src/node/handoff/hint-registry.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';

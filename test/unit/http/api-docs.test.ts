@@ -1,4 +1,4 @@
-/** docs/http.md says what the code does, where that can be compared. */
+/** docs/reference/http.md says what the code does, where that can be compared. */
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -6,9 +6,9 @@ import { test } from 'node:test';
 import { PROBLEM_KINDS } from '../../../src/http/api/problem.ts';
 import { BATCH_OPERATIONS_MAX, LIST_LIMIT_MAX, QUERIES } from '../../../src/http/api/schemas.ts';
 
-const page = readFileSync(new URL('../../../docs/http.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../../docs/reference/http.md', import.meta.url), 'utf8');
 
-test('the table of errors in docs/http.md is that of the code', () => {
+test('the table of errors in docs/reference/http.md is that of the code', () => {
   const told = page.split('\n').filter((line) => /^\| [45]\d\d \| /.test(line));
   const known = Object.entries(PROBLEM_KINDS).map(([code, { status, title, retryable }]) => {
     return `| ${status} | \`${code}\` | ${title} | ${retryable ? 'yes' : 'no'} |`;
@@ -16,7 +16,7 @@ test('the table of errors in docs/http.md is that of the code', () => {
   assert.deepEqual(told.toSorted(), known.toSorted());
 });
 
-test('docs/http.md names every parameter, and the limits as they are', () => {
+test('docs/reference/http.md names every parameter, and the limits as they are', () => {
   const names = Object.values(QUERIES).flatMap((schema) => {
     return Object.keys((schema as unknown as { readonly shape?: object }).shape ?? {});
   });

@@ -13,7 +13,7 @@ import { batch, open, plain } from '../../support/http-samples.ts';
 
 const ofMembers = 'cluster meet address port';
 
-/** The command that does the same as the sample of an operation. docs/users.md shows this table. */
+/** The command that does the same as the sample of an operation. docs/operating/users.md shows this table. */
 const commands: Readonly<Record<string, string>> = {
   getKey: 'dure.get json',
   headKey: 'dure.get json',

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Redis } from 'ioredis';
 import { createNode } from '../../../embed/index.ts';
-import { runStatus } from '../../../src/main/status.ts';
+import { runStatus } from '../../../src/main/cli/status.ts';
 import type { SiblingsStatus } from '../../../src/node/api/status.ts';
 import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';

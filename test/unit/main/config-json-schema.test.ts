@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { describe, test } from 'node:test';
 import { Ajv } from 'ajv';
 import { parse } from 'yaml';
-import { configJsonSchema, readTree, SETTINGS } from '../../../src/main/config-schema.ts';
+import { configJsonSchema, readTree, SETTINGS } from '../../../src/main/config/schema.ts';
 
 const isValid = new Ajv({ strict: false }).compile(configJsonSchema());
 
@@ -64,7 +64,7 @@ describe('the schema of the configuration', () => {
   });
 
   test('takes the configurations of the documents', () => {
-    const text = readFileSync(new URL('../../../docs/operations.md', import.meta.url), 'utf8');
+    const text = readFileSync(new URL('../../../docs/operating/deployment.md', import.meta.url), 'utf8');
     const samples = [...text.matchAll(/```yaml\n([\s\S]*?)```/g)].map(([, yaml]) => parse(yaml!) as unknown);
     assert.ok(samples.length >= 3);
     for (const sample of samples) assert.ok(isValid(sample), JSON.stringify([sample, isValid.errors]));

@@ -8,7 +8,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { type Loaded, loadConfig, type NodeConfig } from '../../../src/main/config.ts';
+import { type Loaded, loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dure-text-'));
 after(() => rmSync(directory, { recursive: true }));

@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { loadConfig, type NodeConfig, problemLines } from '../../../src/main/config.ts';
-import { SETTINGS } from '../../../src/main/config-schema.ts';
-import type { Sources } from '../../../src/main/config-sources.ts';
+import { loadConfig, type NodeConfig, problemLines } from '../../../src/main/config/config.ts';
+import { SETTINGS } from '../../../src/main/config/schema.ts';
+import type { Sources } from '../../../src/main/config/sources.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dure-config-'));
 after(() => rmSync(directory, { recursive: true }));

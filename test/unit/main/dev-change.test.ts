@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Resize, type ResizeOptions } from '../../../src/main/dev-change.ts';
-import type { Crew, Hand } from '../../../src/main/dev-crew.ts';
-import { seatOf } from '../../../src/main/dev-seats.ts';
+import { Resize, type ResizeOptions } from '../../../src/main/dev/resize.ts';
+import { seatOf } from '../../../src/main/dev/running-nodes.ts';
+import type { Crew, Hand } from '../../../src/main/dev/supervisor.ts';
 import type { TopologyDone, TopologyRequest } from '../../../src/node/api/api.ts';
 import { advanced, begun, cancelled } from '../../../src/topology/changes.ts';
 import type { Topology } from '../../../src/topology/topology.ts';

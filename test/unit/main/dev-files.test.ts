@@ -22,9 +22,9 @@ import {
   readClusterFile,
   writeClusterFile,
   writeNodeFile,
-} from '../../../src/main/dev-files.ts';
-import { answerRequest, takeRequest } from '../../../src/main/dev-restart.ts';
-import { earlierSeats, nodeOf, portOf, seatOf, writeSeat } from '../../../src/main/dev-seats.ts';
+} from '../../../src/main/dev/files.ts';
+import { answerRequest, takeRequest } from '../../../src/main/dev/restart.ts';
+import { earlierSeats, nodeOf, portOf, seatOf, writeSeat } from '../../../src/main/dev/running-nodes.ts';
 
 describe('the files of dure dev', () => {
   const root = mkdtempSync(join(tmpdir(), 'dure-files-'));

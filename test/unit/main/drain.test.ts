@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Drain, type Drained } from '../../../src/main/drain.ts';
+import { Drain, type Drained } from '../../../src/main/process/drain.ts';
 
 /** A house that notes what is done to it. */
 class NotedHouse implements Drained {

@@ -5,10 +5,10 @@ import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, statSync, wri
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, afterEach, beforeEach, describe, it } from 'node:test';
-import { syncPath, writeDurably } from '../../../src/adapters/durable-file.ts';
-import { loadConfig } from '../../../src/main/config.ts';
-import { writeClusterFile, writeNodeFile } from '../../../src/main/dev-files.ts';
-import { startNode } from '../../../src/main/node-process.ts';
+import { syncPath, writeDurably } from '../../../src/adapters/storage/durable-file.ts';
+import { loadConfig } from '../../../src/main/config/config.ts';
+import { writeClusterFile, writeNodeFile } from '../../../src/main/dev/files.ts';
+import { startNode } from '../../../src/main/process/node-process.ts';
 import { PowerCut } from '../../support/power-cut.ts';
 
 describe('a power cut', () => {

@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { type NodeOptions, planOf } from '../../../embed/options.ts';
-import { loadConfig } from '../../../src/main/config.ts';
-import { SETTINGS } from '../../../src/main/config-schema.ts';
-import type { Sources } from '../../../src/main/config-sources.ts';
+import { loadConfig } from '../../../src/main/config/config.ts';
+import { SETTINGS } from '../../../src/main/config/schema.ts';
+import type { Sources } from '../../../src/main/config/sources.ts';
 
 const fileSettings = [
   'passwordFile',

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { JoinWait } from '../../../src/main/join-wait.ts';
+import { JoinWait } from '../../../src/main/process/join-wait.ts';
 import type { MemberView } from '../../../src/node/api/api.ts';
 import type { LogFields } from '../../../src/ports/log.ts';
 import { advanced, begun } from '../../../src/topology/changes.ts';

@@ -3,10 +3,15 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
-import { loadConfig, type NodeConfig } from '../../../src/main/config.ts';
-import { EXIT } from '../../../src/main/exit-codes.ts';
-import { askForNews, checkAddress, joinCluster, topologyWarnings } from '../../../src/main/joining.ts';
-import { StartError } from '../../../src/main/start-error.ts';
+import { EXIT } from '../../../src/main/common/exit-codes.ts';
+import { StartError } from '../../../src/main/common/start-error.ts';
+import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
+import {
+  askForNews,
+  checkAddress,
+  joinCluster,
+  topologyWarnings,
+} from '../../../src/main/process/joining.ts';
 import type { TopologyDone, TopologyRequest } from '../../../src/node/api/api.ts';
 import type { Log } from '../../../src/ports/log.ts';
 import { place } from '../../../src/ring/placement.ts';

@@ -5,12 +5,12 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { loadConfig, type NodeConfig } from '../../../src/main/config.ts';
-import { departureOf, followTopology } from '../../../src/main/departure.ts';
-import { EXIT } from '../../../src/main/exit-codes.ts';
-import { notedMembers } from '../../../src/main/identity-file.ts';
-import { checkIdentity, findTopology, replicasBefore } from '../../../src/main/known-topology.ts';
-import { StartError } from '../../../src/main/start-error.ts';
+import { EXIT } from '../../../src/main/common/exit-codes.ts';
+import { StartError } from '../../../src/main/common/start-error.ts';
+import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
+import { departureOf, followTopology } from '../../../src/main/process/departure.ts';
+import { notedMembers } from '../../../src/main/process/identity-file.ts';
+import { checkIdentity, findTopology, replicasBefore } from '../../../src/main/process/known-topology.ts';
 import { identityKey } from '../../../src/node/shared/identity.ts';
 import { topologyKey, topologyNote } from '../../../src/node/topology/topology-note.ts';
 import type { Log } from '../../../src/ports/log.ts';

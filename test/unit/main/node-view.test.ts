@@ -10,9 +10,9 @@ import {
   endWords,
   membersTable,
   waitAdvice,
-} from '../../../src/main/node-view.ts';
-import { placeOf, renderRing } from '../../../src/main/ring.ts';
-import { type MoveSum, moveSumOf } from '../../../src/main/topology-fetch.ts';
+} from '../../../src/main/cli/node-view.ts';
+import { placeOf, renderRing } from '../../../src/main/cli/ring.ts';
+import { type MoveSum, moveSumOf } from '../../../src/main/cli/topology-fetch.ts';
 import { advanced, begun } from '../../../src/topology/changes.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 

@@ -8,10 +8,10 @@ import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, write
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, describe, it } from 'node:test';
-import { makeAuthority, signNode } from '../../../src/adapters/authority.ts';
-import { loadConfig } from '../../../src/main/config.ts';
-import { ownFilesOf, publicKeyOf, stateOf } from '../../../src/main/peer-files.ts';
-import { type PeerSecurityParts, securePeers } from '../../../src/main/peer-security.ts';
+import { makeAuthority, signNode } from '../../../src/adapters/net/certificate-authority.ts';
+import { loadConfig } from '../../../src/main/config/config.ts';
+import { ownFilesOf, publicKeyOf, stateOf } from '../../../src/main/pki/peer-files.ts';
+import { type PeerSecurityParts, securePeers } from '../../../src/main/pki/peer-security.ts';
 import type { LogFields } from '../../../src/ports/log.ts';
 import { freePortBase } from '../../support/ports.ts';
 

@@ -7,9 +7,14 @@ import { afterEach, describe, it } from 'node:test';
 import type { Outcome } from '../../../src/base/errors.ts';
 import type { PoliciesAnswer, PolicyJson } from '../../../src/http/api/policies.ts';
 import { type ProblemCode, problemBody } from '../../../src/http/api/problem.ts';
-import { runPolicyChange, runPolicyList } from '../../../src/main/policy.ts';
-import { differencesOf, groupPolicies, renderPolicies, shownPrefix } from '../../../src/main/policy-view.ts';
-import { clusterView } from '../../../src/main/status-view.ts';
+import { runPolicyChange, runPolicyList } from '../../../src/main/cli/policy.ts';
+import {
+  differencesOf,
+  groupPolicies,
+  renderPolicies,
+  shownPrefix,
+} from '../../../src/main/cli/policy-view.ts';
+import { clusterView } from '../../../src/main/cli/status-view.ts';
 import type { PoliciesStatus } from '../../../src/node/api/status.ts';
 import { Statuses } from '../../support/statuses.ts';
 

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { bar, ProgressLine } from '../../../src/main/progress-line.ts';
+import { bar, ProgressLine } from '../../../src/main/cli/progress-line.ts';
 
 function output(isTTY: boolean, columns?: number): { readonly texts: string[]; readonly line: ProgressLine } {
   const texts: string[] = [];

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { RepairLine } from '../../../src/http/repair.ts';
-import { progressLine, summaryLine, sumOf } from '../../../src/main/repair.ts';
+import { progressLine, summaryLine, sumOf } from '../../../src/main/cli/repair.ts';
 
 const line: RepairLine = {
   node: 'n1',

@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { adviceInKorean, figuresInKorean } from '../../../page/reasons.ts';
-import type { ClusterLook } from '../../../src/main/status-fetch.ts';
-import { renderCluster } from '../../../src/main/status-render.ts';
-import { clusterView } from '../../../src/main/status-view.ts';
+import type { ClusterLook } from '../../../src/main/cli/status-fetch.ts';
+import { renderCluster } from '../../../src/main/cli/status-render.ts';
+import { clusterView } from '../../../src/main/cli/status-view.ts';
 import { Statuses } from '../../support/statuses.ts';
 
 const minuteMs = 60_000;

@@ -8,8 +8,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, it } from 'node:test';
 import type { StatusAnswer } from '../../../src/http/status.ts';
-import { runStatus, type StatusOptions } from '../../../src/main/status.ts';
-import { lookAtCluster } from '../../../src/main/status-fetch.ts';
+import { runStatus, type StatusOptions } from '../../../src/main/cli/status.ts';
+import { lookAtCluster } from '../../../src/main/cli/status-fetch.ts';
 import { Statuses } from '../../support/statuses.ts';
 
 const ends: (() => unknown)[] = [];

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { VirtualNetwork } from '../../../scripts/membership/network.ts';
-import { loadWithBug } from '../../../sim/bugs/load.ts';
+import { loadWithBug } from '../../../sim/mutants/load.ts';
 import { Membership, type PeerView } from '../../../src/membership/membership.ts';
 import { membershipTimes } from '../../../src/membership/times.ts';
 

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
-import { UPDATES } from '../../../src/commands/updates.ts';
-import { ViewData } from '../../../src/commands/view-data.ts';
+import { UPDATES } from '../../../src/commands/strings/updates.ts';
+import { ViewData } from '../../../src/commands/transactions/view-data.ts';
 import type { Policy } from '../../../src/coordinator/policy.ts';
 import type { Program, UpdateReply } from '../../../src/node/api/api.ts';
 import { slotOf } from '../../../src/ring/slots.ts';

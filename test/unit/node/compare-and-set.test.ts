@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
-import { UPDATES } from '../../../src/commands/updates.ts';
+import { UPDATES } from '../../../src/commands/strings/updates.ts';
 import type { Versions } from '../../../src/node/api/api.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { ForwardFlight } from '../../../src/node/requests/forward-flight.ts';
+import { ForwardFlight } from '../../../src/node/requests/forwarded-request.ts';
 import type { NodeContext } from '../../../src/node/shared/context.ts';
 import { FORWARD_WRITE } from '../../../src/wire/messages.ts';
 

@@ -2,8 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Kept } from '../../../src/node/shared/kept-collection.ts';
-import { KeptTable } from '../../../src/node/shared/kept-table.ts';
+import { Kept, KeptTable } from '../../../src/node/collections/collection-cache.ts';
 import type { Collection } from '../../../src/rows/collection.ts';
 import { updatesWithEdit as updates } from '../../support/edit-hash.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';

@@ -6,7 +6,7 @@ import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import type { Policy } from '../../../src/coordinator/policy.ts';
-import { KeyState } from '../../../src/node/requests/view.ts';
+import { KeyState } from '../../../src/node/requests/batches/transaction-view.ts';
 import type { NodeContext } from '../../../src/node/shared/context.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { isHeadKey, rowKeyOf } from '../../../src/rows/key.ts';

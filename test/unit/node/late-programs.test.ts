@@ -4,9 +4,9 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { CodedError } from '../../../src/base/errors.ts';
 import { POLICY_PRESETS } from '../../../src/coordinator/policy.ts';
-import { type QueuedProgram, Rounds } from '../../../src/node/requests/rounds.ts';
+import type { StrictSlots } from '../../../src/node/consensus/slot-consensus.ts';
+import { type QueuedProgram, Rounds } from '../../../src/node/requests/batches/update-batches.ts';
 import type { NodeContext } from '../../../src/node/shared/context.ts';
-import type { StrictSlots } from '../../../src/node/strict/strict-slots.ts';
 
 it('a client that reads as soon as its write failed hears of both once', () => {
   const context = { now: () => 10, tally: {}, flights: { closed: false } } as unknown as NodeContext;

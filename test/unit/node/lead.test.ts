@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
-import { KnownRows, Lead } from '../../../src/node/strict/lead.ts';
+import { KnownRows, Lead } from '../../../src/node/consensus/leadership.ts';
 import type { RedoRecord } from '../../../src/replica/redo-records.ts';
 import { databasePrefix, databaseSlot } from '../../../src/ring/databases.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';

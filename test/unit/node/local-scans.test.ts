@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
-import { LocalScans } from '../../../src/node/requests/local-scans.ts';
+import { LocalScans } from '../../../src/node/requests/keyspace/local-scans.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import { SLOT_COUNT } from '../../../src/ring/slots.ts';

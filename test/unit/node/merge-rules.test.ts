@@ -1,5 +1,5 @@
 /**
- * The table of docs/collections.md, a case for each line: commands on both sides of a cut network, and what every node answers once
+ * The table of docs/coding/collections.md, a case for each line: commands on both sides of a cut network, and what every node answers once
  * they have met. Either side is the later one in turn, and collections lie in one row or in several.
  */
 
@@ -465,7 +465,7 @@ describe('when the sides of a cut network meet', () => {
   for (const rule of ofStrings) it(titleOf(rule), () => playAll(rule, sizes.small));
 
   it('the lines of the document are these cases', () => {
-    const document = readFileSync(new URL('../../../docs/collections.md', import.meta.url), 'utf8');
+    const document = readFileSync(new URL('../../../docs/coding/collections.md', import.meta.url), 'utf8');
     const section = document.split(/^## /m).find((one) => one.startsWith('When a network is cut'))!;
     assert.deepEqual(
       section

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
-import { MoveHandler } from '../../../src/node/moves/move-handler.ts';
+import { MoveHandler } from '../../../src/node/rebalancing/move-handler.ts';
 import { movesTo } from '../../../src/node/recovery/move-plan.ts';
 import { COMPARISONS_MAX, Rebuild } from '../../../src/node/recovery/rebuild.ts';
 import { OrphanMarks } from '../../../src/node/repair/orphan-marks.ts';

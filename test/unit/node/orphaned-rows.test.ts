@@ -9,7 +9,7 @@ import { bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { HashForest } from '../../../src/merkle/hash-forest.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
-import { OrphanedRows } from '../../../src/node/moves/orphaned-rows.ts';
+import { OrphanedRows } from '../../../src/node/rebalancing/orphaned-rows.ts';
 import { OrphanMarks } from '../../../src/node/repair/orphan-marks.ts';
 import { RepairMarks } from '../../../src/node/repair/repair-marks.ts';
 import type { NodeContext } from '../../../src/node/shared/context.ts';

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
-import { UPDATES } from '../../../src/commands/updates.ts';
+import { UPDATES } from '../../../src/commands/strings/updates.ts';
 import type { Policy } from '../../../src/coordinator/policy.ts';
 import type { Program, UpdateFunction } from '../../../src/node/api/api.ts';
 import { rowExpireAt } from '../../../src/rows/row.ts';

@@ -6,11 +6,11 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { type ByteString, bytesOf } from '../../../src/base/bytes.ts';
-import { CommandTable } from '../../../src/commands/command-table.ts';
+import { askedBy } from '../../../src/commands/acl/permission.ts';
+import { UserBook } from '../../../src/commands/acl/user-registry.ts';
+import { CommandTable } from '../../../src/commands/core/command-lookup.ts';
 import { HANDLERS } from '../../../src/commands/handlers.ts';
-import { askedBy } from '../../../src/commands/permission.ts';
-import { COMMANDS } from '../../../src/commands/table.ts';
-import { UserBook } from '../../../src/commands/user-book.ts';
+import { COMMANDS } from '../../../src/commands/metadata.ts';
 import { versionsOf } from '../../../src/coordinator/joined-note.ts';
 import type { PolicyChange } from '../../../src/node/api/api.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';

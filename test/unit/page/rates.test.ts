@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { ratesBetween } from '../../../page/rates.ts';
 import type { ActivityAnswer } from '../../../src/http/api/activity.ts';
-import type { PageLook } from '../../../src/main/page-look.ts';
+import type { PageLook } from '../../../src/main/process/cluster-overview.ts';
 
 const quiet: Omit<ActivityAnswer, 'node' | 'clockMs'> = {
   reads: 0,

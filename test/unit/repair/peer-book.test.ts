@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { PartitionOutcome } from '../../../src/node/repair/outcome.ts';
-import { PeerBook } from '../../../src/node/repair/peer-book.ts';
+import { PeerBook } from '../../../src/node/repair/peer-state.ts';
 import { place } from '../../../src/ring/placement.ts';
 
 const members = ['a', 'b', 'c', 'd'].map((id) => ({ id, weight: 1, zone: 'z' }));

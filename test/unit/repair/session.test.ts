@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { loadWithBug } from '../../../sim/bugs/load.ts';
+import { loadWithBug } from '../../../sim/mutants/load.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import type { RowKey } from '../../../src/rows/key.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';

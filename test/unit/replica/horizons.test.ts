@@ -5,12 +5,12 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { loadWithBug } from '../../../sim/bugs/load.ts';
+import { loadWithBug } from '../../../sim/mutants/load.ts';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
 import type { WriteEvent } from '../../../src/causality/version-set.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
-import { horizonOfRow, mergeHanded } from '../../../src/replica/hand.ts';
+import { horizonOfRow, mergeHanded } from '../../../src/replica/read-repair-write.ts';
 import { type MergeSource, Replica } from '../../../src/replica/replica.ts';
 import { rowKeyOf, rowKeySlot } from '../../../src/rows/key.ts';
 import {

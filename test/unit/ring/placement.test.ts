@@ -1,5 +1,5 @@
 /**
- * The figures placement promises (docs/design/ring.md), at the sizes it promises them for, with equal
+ * The figures placement promises (docs/internals/ring.md), at the sizes it promises them for, with equal
  * weights and 1:2:4. Fair shares are worked out here in another way than the placement does it.
  */
 

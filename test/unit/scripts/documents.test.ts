@@ -76,7 +76,7 @@ describe('documents', () => {
   });
 
   test('every package has its reason', () => {
-    const reasons = read('docs/design/dependencies.md');
+    const reasons = read('docs/internals/dependencies.md');
     for (const name of Object.keys({ ...manifest.dependencies, ...manifest.devDependencies })) {
       const major = Number.parseInt(
         (manifest.dependencies[name] ?? manifest.devDependencies[name]!).replace(/^\D/, ''),

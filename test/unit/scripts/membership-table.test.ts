@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { detectionOf, falseDownsOf, trafficOf } from '../../../scripts/membership/network.ts';
-import { loadWithBug } from '../../../sim/bugs/load.ts';
+import { loadWithBug } from '../../../sim/mutants/load.ts';
 
 test('bytes a node a second are bounded, and the same from 5 to 100 nodes', () => {
   const [three, five, thirty, hundred] = [3, 5, 30, 100].map((size) => trafficOf(size, 1)) as [

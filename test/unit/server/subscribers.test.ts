@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Dispatcher } from '../../../src/commands/dispatch.ts';
+import { Dispatcher } from '../../../src/commands/dispatcher.ts';
 import type { Log } from '../../../src/ports/log.ts';
 import { SERVER_LIMITS_DEFAULT, type ServerLimits } from '../../../src/server/limits.ts';
 import { RespServer } from '../../../src/server/resp-server.ts';

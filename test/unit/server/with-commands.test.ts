@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Prng } from '../../../src/base/prng.ts';
-import { Dispatcher } from '../../../src/commands/dispatch.ts';
+import { Dispatcher } from '../../../src/commands/dispatcher.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { ProcessFacts } from '../../../src/server/facts.ts';
 import { SERVER_LIMITS_DEFAULT, type ServerLimits } from '../../../src/server/limits.ts';

@@ -11,7 +11,7 @@ import { ByteWriter, bytesOf } from '../../../src/base/bytes.ts';
 import { crc32 } from '../../../src/base/crc32.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { writeReply, writeUpdateCall, writeWriteCall } from '../../../src/node/requests/forward-codec.ts';
-import { ScriptBook } from '../../../src/node/shared/script-book.ts';
+import { ScriptBook } from '../../../src/node/shared/script-registry.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { encodeRow, encodeStamp, KIND_STRING, rowStamp } from '../../../src/rows/row.ts';
 import { rowOfVersions } from '../../../src/rows/siblings.ts';

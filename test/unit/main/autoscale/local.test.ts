@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { Command } from 'commander';
 import { CrewProvisioner } from '../../../../src/main/autoscale/local.ts';
-import { addAutoscaleSettings, localAutoscaleOf } from '../../../../src/main/cli-autoscale.ts';
-import type { Crew, Hand } from '../../../../src/main/dev-crew.ts';
+import { addAutoscaleSettings, localAutoscaleOf } from '../../../../src/main/cli/autoscale-commands.ts';
+import type { Crew, Hand } from '../../../../src/main/dev/supervisor.ts';
 
 type FakeHand = { -readonly [K in keyof Hand]: Hand[K] };
 

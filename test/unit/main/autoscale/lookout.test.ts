@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterEach, describe, test } from 'node:test';
-import { Lookout } from '../../../../src/main/autoscale/lookout.ts';
+import { Lookout } from '../../../../src/main/autoscale/metrics-poller.ts';
 import { NO_MOVES } from '../../../../src/node/api/move-figures.ts';
 import { withHttpApi } from '../../../support/http-api.ts';
 

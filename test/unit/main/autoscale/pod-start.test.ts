@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
 import { createNode, type EmbeddedNode } from '../../../../embed/index.ts';
 import { emptyIfLeft } from '../../../../src/main/autoscale/pod-start.ts';
-import { httpCall, wholeText } from '../../../../src/main/http-call.ts';
+import { httpCall, wholeText } from '../../../../src/main/common/http-call.ts';
 import { freePortBase } from '../../../support/ports.ts';
 import { until } from '../../../support/wait.ts';
 

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { Sight } from '../../../../src/main/autoscale/lookout.ts';
+import type { Sight } from '../../../../src/main/autoscale/metrics-poller.ts';
 import { leaveIfExtra } from '../../../../src/main/autoscale/pod-stop.ts';
 import { FakeTopology } from '../../../support/fake-topology.ts';
 

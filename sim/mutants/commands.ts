@@ -1,0 +1,30 @@
+/** Planted bugs in how commands of several keys are executed (`src/commands/core/multi-key.ts`). */
+
+import type { PlantedBug } from './mutant.ts';
+
+const file = 'src/commands/core/multi-key.ts';
+
+export const COMMAND_BUGS: readonly PlantedBug[] = [
+  {
+    name: 'mget-not-atomic',
+    bug: 'MGET and the other reads of several keys of a slot read each key on its own, and can see half a transaction',
+    patches: [
+      {
+        file,
+        sound: "if (call.mode === 'read') readSnapshot(call, byKey);",
+        broken: "if (call.mode === 'read') byKey(call);",
+      },
+    ],
+  },
+  {
+    name: 'with-policy-not-atomic',
+    bug: 'under DURE.WITH a command that changes several keys of a slot runs as one request per key',
+    patches: [
+      {
+        file,
+        sound: 'else if (!call.node.takesPrograms(call.key)) byKey(call);',
+        broken: 'else if (call.isOverridden || !call.node.takesPrograms(call.key)) byKey(call);',
+      },
+    ],
+  },
+];

@@ -1,0 +1,143 @@
+/**
+ * Loads modules of this project with a planted bug in them, beside the sound ones and in the same process.
+ *
+ * A module whose address ends in `?bug=NAME` hands that on to the modules it imports, as far as they are changed by the
+ * bug or import one that is; a file is patched after it was read. All other modules are the sound ones, loaded already:
+ * so an error is of the same class on both sides, and a bug costs little time.
+ */
+
+import { readFileSync } from 'node:fs';
+import { registerHooks } from 'node:module';
+import { AGREEMENT_BUGS } from './agreement.ts';
+import { CLIENT_BUGS } from './client.ts';
+import { CLOCK_BUGS } from './clocks.ts';
+import { COLLECTION_BUGS } from './collections.ts';
+import { COMMAND_BUGS } from './commands.ts';
+import { ENGINE_BUGS } from './engine.ts';
+import { HINT_BUGS } from './hints.ts';
+import { MEMBER_BUGS } from './members.ts';
+import type { PlantedBug } from './mutant.ts';
+import { PUBSUB_BUGS } from './pubsub.ts';
+import { REPAIR_BUGS } from './repair.ts';
+import { REPLICA_BUGS } from './replica.ts';
+import { REQUEST_BUGS } from './requests.ts';
+import { SIBLING_BUGS } from './siblings.ts';
+import { STRICT_BUGS } from './strict.ts';
+import { TRACKING_BUGS } from './tracking.ts';
+import { USER_BUGS } from './users.ts';
+
+export const PLANTED_BUGS: readonly PlantedBug[] = [
+  ...REPLICA_BUGS,
+  ...REQUEST_BUGS,
+  ...SIBLING_BUGS,
+  ...COLLECTION_BUGS,
+  ...STRICT_BUGS,
+  ...HINT_BUGS,
+  ...REPAIR_BUGS,
+  ...MEMBER_BUGS,
+  ...PUBSUB_BUGS,
+  ...TRACKING_BUGS,
+  ...USER_BUGS,
+  ...AGREEMENT_BUGS,
+  ...ENGINE_BUGS,
+  ...CLIENT_BUGS,
+  ...CLOCK_BUGS,
+  ...COMMAND_BUGS,
+];
+
+const root = new URL('../../', import.meta.url).href;
+const mark = '?bug=';
+
+/** @throws Error for a name that no bug has. */
+export function bugNamed(name: string): PlantedBug {
+  const found = PLANTED_BUGS.find((bug) => bug.name === name);
+  if (found !== undefined) return found;
+  throw new Error(`no planted bug ${name}; there are: ${PLANTED_BUGS.map((bug) => bug.name).join(', ')}`);
+}
+
+/**
+ * The source of a file with the bug in it; as it is if the bug is not in this file.
+ * @param file from the root of this project
+ * @throws Error if a patch does not apply
+ */
+export function plant({ name, patches }: PlantedBug, file: string, source: string): string {
+  let planted = source;
+  for (const { file: patched, sound, broken } of patches) {
+    if (patched !== file) continue;
+    const [before, after, ...more] = planted.split(sound);
+    if (after === undefined || more.length > 0) {
+      const found = after === undefined ? 'does not stand there' : `stands there ${more.length + 1} times`;
+      throw new Error(
+        `planted bug ${name} no longer applies to ${file}: the text it replaces ${found}. ` +
+          `Bring its patch in sim/mutants/ up to date: ${sound}`,
+      );
+    }
+    planted = before + broken + after;
+  }
+  return planted;
+}
+
+/**
+ * A module with a planted bug in it, or in what it imports.
+ * @param file from the root of this project
+ * @throws Error if the bug is in neither
+ */
+export async function loadWithBug<Module>(name: string, file: string): Promise<Module> {
+  if (!isChanged(file, bugNamed(name)))
+    throw new Error(`planted bug ${name} is nowhere in what ${file} imports`);
+  return await import(root + file + mark + name);
+}
+
+/** The file of this project that an address is of, and the bug it asks for. */
+function partsOf(url = ''): { readonly file: string | undefined; readonly bug: string | undefined } {
+  const [path, bug] = url.split(mark);
+  const isOurs = path!.startsWith(root) && !path!.includes('/node_modules/');
+  return { file: isOurs ? path!.slice(root.length) : undefined, bug };
+}
+
+/** Imports and exports of other files of this project, those of types alone left out. */
+const importPattern = /^(?:import|export) (?!type )(?:[^;']*from )?'(\.[^']+)'/gm;
+const imports = new Map<string, readonly string[]>();
+
+function importsOf(file: string): readonly string[] {
+  let found = imports.get(file);
+  if (found === undefined) {
+    const source = readFileSync(new URL(root + file), 'utf8');
+    found = [...source.matchAll(importPattern)].map(
+      ([, path]) => partsOf(new URL(path!, root + file).href).file!,
+    );
+    imports.set(file, found);
+  }
+  return found;
+}
+
+const changed = new Map<string, boolean>();
+
+/** Whether a bug is in a file or in what it imports. */
+function isChanged(file: string, bug: PlantedBug): boolean {
+  const id = `${bug.name} ${file}`;
+  let found = changed.get(id);
+  if (found === undefined) {
+    found =
+      bug.patches.some((patch) => patch.file === file) ||
+      importsOf(file).some((other) => isChanged(other, bug));
+    changed.set(id, found);
+  }
+  return found;
+}
+
+registerHooks({
+  resolve(specifier, context, nextResolve) {
+    const resolved = nextResolve(specifier, context);
+    const { bug } = partsOf(context.parentURL);
+    const child = partsOf(resolved.url);
+    if (bug === undefined || child.file === undefined || child.bug !== undefined) return resolved;
+    return isChanged(child.file, bugNamed(bug)) ? { ...resolved, url: resolved.url + mark + bug } : resolved;
+  },
+  load(url, context, nextLoad) {
+    const loaded = nextLoad(url, context);
+    const { file, bug } = partsOf(url);
+    if (file === undefined || bug === undefined) return loaded;
+    return { ...loaded, source: plant(bugNamed(bug), file, String(loaded.source)) };
+  },
+});

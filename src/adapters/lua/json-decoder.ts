@@ -1,0 +1,252 @@
+/**
+ * `cjson.decode`: reads JSON and pushes what it says, as lua-cjson 2.1 does.
+ */
+
+import { type ByteString, byteString } from '../../base/bytes.ts';
+import { LuaError, type LuaState } from './state.ts';
+
+export interface DecodeOptions {
+  readonly depthMax: number;
+  /** Takes what is no JSON but a number to C: `nan`, `inf`, `0x1f`, `+5`. */
+  readonly takesInvalidNumbers: boolean;
+}
+
+type Token =
+  | { readonly kind: 'string' | 'number' | 'invalid'; readonly at: number; readonly value: string }
+  | { readonly kind: keyof typeof marks; readonly at: number };
+
+const marks = {
+  '{': 'T_OBJ_BEGIN',
+  '}': 'T_OBJ_END',
+  '[': 'T_ARR_BEGIN',
+  ']': 'T_ARR_END',
+  ',': 'T_COMMA',
+  ':': 'T_COLON',
+  true: 'T_BOOLEAN',
+  false: 'T_BOOLEAN',
+  null: 'T_NULL',
+  end: 'T_END',
+} as const;
+
+const escapes: Readonly<Record<string, string>> = {
+  '"': '"',
+  '\\': '\\',
+  '/': '/',
+  b: '\b',
+  f: '\f',
+  n: '\n',
+  r: '\r',
+  t: '\t',
+};
+
+/** What `strtod` of C reads. */
+const number = /[+-]?(?:0x[\da-f]+(?:\.[\da-f]*)?|inf(?:inity)?|nan|(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?)/iy;
+/** Of these only the ones that JSON does not have. */
+const invalidNumber = /\+|-?(?:0(?:x|\d)|inf|nan)/iy;
+const plainText = /[^"\\\0]*/y;
+const space = /[ \t\n\r]*/y;
+const word = /true|false|null/y;
+const unicodeEscape = /u([\da-f]{4})/iy;
+
+const utf8 = new TextEncoder();
+
+export class JsonDecoder {
+  readonly #lua: LuaState;
+  readonly #L: number;
+  readonly #text: ByteString;
+  readonly #options: DecodeOptions;
+  #at = 0;
+  #depth = 0;
+
+  constructor(lua: LuaState, L: number, text: ByteString, options: DecodeOptions) {
+    this.#lua = lua;
+    this.#L = L;
+    this.#text = text;
+    this.#options = options;
+  }
+
+  /** Pushes the value that the whole text stands for. */
+  decode(): void {
+    const text = this.#text;
+    // The first two characters of any JSON are ASCII: a zero among them tells another encoding.
+    if (text.length >= 2 && (text[0] === '\0' || text[1] === '\0')) {
+      throw new LuaError('JSON parser does not support UTF-16 or UTF-32');
+    }
+    this.#push(this.#next());
+    const token = this.#next();
+    if (token.kind !== 'end') throw unexpected('the end', token);
+  }
+
+  #match(pattern: RegExp): string | undefined {
+    pattern.lastIndex = this.#at;
+    const found = pattern.exec(this.#text);
+    if (found === null) return undefined;
+    this.#at = pattern.lastIndex;
+    return found[0];
+  }
+
+  #next(): Token {
+    this.#lua.machine.spend(1);
+    this.#match(space);
+    const at = this.#at;
+    const char = this.#text[at] ?? '\0';
+    if (char === '\0') return { kind: 'end', at };
+    if (char === '"') return this.#string(at);
+    if ('{}[],:'.includes(char)) {
+      this.#at++;
+      return { kind: char as keyof typeof marks, at };
+    }
+    const known = this.#match(word);
+    if (known !== undefined) return { kind: known as keyof typeof marks, at };
+    const isDigit = char === '-' || (char >= '0' && char <= '9');
+    const isInvalid = this.#isInvalidNumber();
+    if (isInvalid && !this.#options.takesInvalidNumbers) {
+      return { kind: 'invalid', at, value: isDigit ? 'invalid number' : 'invalid token' };
+    }
+    if (!isDigit && !isInvalid) return { kind: 'invalid', at, value: 'invalid token' };
+    const value = this.#match(number);
+    return value === undefined
+      ? { kind: 'invalid', at, value: 'invalid number' }
+      : { kind: 'number', at, value };
+  }
+
+  #isInvalidNumber(): boolean {
+    invalidNumber.lastIndex = this.#at;
+    return invalidNumber.test(this.#text);
+  }
+
+  #string(at: number): Token {
+    this.#at++;
+    let value = '';
+    for (;;) {
+      const plain = this.#match(plainText)!;
+      value += plain;
+      this.#lua.machine.spend(plain.length >> 6);
+      const char = this.#text[this.#at];
+      const here = this.#at;
+      if (char === undefined || char === '\0') {
+        return { kind: 'invalid', at: here, value: 'unexpected end of string' };
+      }
+      this.#at++;
+      if (char === '"') return { kind: 'string', at, value };
+      const escaped = escapes[this.#text[this.#at] ?? ''];
+      if (escaped !== undefined) {
+        value += escaped;
+        this.#at++;
+      } else if (this.#text[this.#at] === 'u') {
+        const letter = this.#unicode();
+        if (letter === undefined) return { kind: 'invalid', at: here, value: 'invalid unicode escape code' };
+        value += letter;
+      } else return { kind: 'invalid', at: here, value: 'invalid escape code' };
+    }
+  }
+
+  #unit(): number | undefined {
+    const text = this.#match(unicodeEscape);
+    return text === undefined ? undefined : Number.parseInt(text.slice(1), 16);
+  }
+
+  /** What stands after a backslash, in UTF-8: one unit of UTF-16, or two. */
+  #unicode(): ByteString | undefined {
+    const unit = this.#unit();
+    if (unit === undefined || (unit & 0xfc00) === 0xdc00) return undefined;
+    if ((unit & 0xfc00) !== 0xd800) return byteString(utf8.encode(String.fromCharCode(unit)));
+    if (this.#text[this.#at++] !== '\\') return undefined;
+    const second = this.#unit();
+    if (second === undefined || (second & 0xfc00) !== 0xdc00) return undefined;
+    return byteString(utf8.encode(String.fromCharCode(unit, second)));
+  }
+
+  #push(token: Token): void {
+    const { api } = this.#lua;
+    const L = this.#L;
+    switch (token.kind) {
+      case 'string':
+        this.#lua.pushText(L, token.value);
+        return;
+      case 'number':
+        api.lua_pushnumber(L, numberOf(token.value));
+        return;
+      case 'true':
+      case 'false':
+        api.lua_pushboolean(L, token.kind === 'true' ? 1 : 0);
+        return;
+      case 'null':
+        api.lua_pushlightuserdata(L, 0);
+        return;
+      case '[':
+      case '{':
+        this.#descend();
+        if (token.kind === '[') this.#pushList();
+        else this.#pushObject();
+        this.#depth--;
+        return;
+      default:
+        throw unexpected('value', token);
+    }
+  }
+
+  #descend(): void {
+    this.#depth++;
+    const { depthMax } = this.#options;
+    if (this.#depth > depthMax) {
+      throw new LuaError(`Found too many nested data structures (${this.#depth}) at character ${this.#at}`);
+    }
+    this.#lua.reserve(this.#L, 3);
+    this.#lua.api.lua_createtable(this.#L, 0, 0);
+  }
+
+  #pushList(): void {
+    let token = this.#next();
+    if (token.kind === ']') return;
+    for (let index = 1; ; index++) {
+      this.#push(token);
+      this.#lua.api.lua_rawseti(this.#L, -2, index);
+      token = this.#next();
+      if (token.kind === ']') return;
+      if (token.kind !== ',') throw unexpected('comma or array end', token);
+      token = this.#next();
+    }
+  }
+
+  #pushObject(): void {
+    let token = this.#next();
+    if (token.kind === '}') return;
+    for (;;) {
+      if (token.kind !== 'string') throw unexpected('object key string', token);
+      this.#lua.pushText(this.#L, token.value);
+      token = this.#next();
+      if (token.kind !== ':') throw unexpected('colon', token);
+      this.#push(this.#next());
+      this.#lua.api.lua_rawset(this.#L, -3);
+      token = this.#next();
+      if (token.kind === '}') return;
+      if (token.kind !== ',') throw unexpected('comma or object end', token);
+      token = this.#next();
+    }
+  }
+}
+
+function unexpected(wanted: string, token: Token): LuaError {
+  const found =
+    token.kind === 'invalid'
+      ? token.value
+      : token.kind === 'string'
+        ? 'T_STRING'
+        : token.kind === 'number'
+          ? 'T_NUMBER'
+          : marks[token.kind];
+  return new LuaError(`Expected ${wanted} but found ${found} at character ${token.at + 1}`);
+}
+
+function numberOf(text: string): number {
+  const sign = text.startsWith('-') ? -1 : 1;
+  const plain = text.replace(/^[+-]/, '').toLowerCase();
+  if (plain.startsWith('inf')) return sign * Number.POSITIVE_INFINITY;
+  if (plain === 'nan') return Number.NaN;
+  if (!plain.startsWith('0x')) return sign * Number(plain);
+  const [whole = '', fraction = ''] = plain.slice(2).split('.');
+  return (
+    sign * (Number(`0x${whole}`) + (fraction === '' ? 0 : Number(`0x${fraction}`) / 16 ** fraction.length))
+  );
+}

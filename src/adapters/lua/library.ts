@@ -1,0 +1,121 @@
+/**
+ * Libraries of functions: what `redis.register_function` takes while one is loaded, checked in the order and in the words of
+ * Redis.
+ *
+ * https://redis.io/docs/latest/develop/interact/programmability/functions-intro/
+ */
+
+import type { ByteString } from '../../base/bytes.ts';
+import { type LibraryFunction, SCRIPT_FLAGS } from '../../ports/scripts.ts';
+import { FUNCTION, NIL, TABLE } from './exports.ts';
+import { LuaError, type LuaState } from './state.ts';
+
+const wrongName =
+  'Library names can only contain letters, numbers, or underscores(_) and must be at least one character long';
+
+/** A function, and the reference to what it runs. */
+export interface RegisteredFunction extends LibraryFunction {
+  readonly reference: number;
+}
+
+function refuse(message: string): never {
+  throw new LuaError(message, false);
+}
+
+export class LuaLibrary {
+  readonly #lua: LuaState;
+  /** Those of the library that is loaded. */
+  readonly functions: Map<string, RegisteredFunction> = new Map();
+
+  constructor(lua: LuaState) {
+    this.#lua = lua;
+  }
+
+  /** `redis.register_function(name, callback)`, or a table that has both. */
+  register(L: number): number {
+    const count = this.#lua.api.lua_gettop(L);
+    if (count < 1 || count > 2) refuse('wrong number of arguments to redis.register_function');
+    const registered = count === 1 ? this.#named(L) : this.#positional(L);
+    const { name } = registered;
+    if (!/^\w+$/.test(name)) refuse(wrongName);
+    if (this.functions.has(name)) refuse('Function already exists in the library');
+    this.functions.set(name, registered);
+    return 0;
+  }
+
+  #string(L: number, index: number): ByteString | undefined {
+    return this.#lua.api.lua_isstring(L, index) === 0 ? undefined : this.#lua.textAt(L, index);
+  }
+
+  #positional(L: number): RegisteredFunction {
+    const name = this.#string(L, 1);
+    if (name === undefined) refuse('first argument to redis.register_function must be a string');
+    if (this.#lua.api.lua_type(L, 2) !== FUNCTION) {
+      refuse('second argument to redis.register_function must be a function');
+    }
+    return { name, description: undefined, flags: [], reference: this.#lua.reference(L) };
+  }
+
+  #named(L: number): RegisteredFunction {
+    const { api } = this.#lua;
+    if (api.lua_type(L, 1) !== TABLE) {
+      refuse(
+        'calling redis.register_function with a single argument is only applicable to Lua table (representing named arguments).',
+      );
+    }
+    let name: ByteString | undefined;
+    let description: ByteString | undefined;
+    let flags: readonly string[] = [];
+    let reference: number | undefined;
+    api.lua_pushnil(L);
+    while (api.lua_next(L, 1) !== 0) {
+      if (api.lua_isstring(L, -2) === 0) {
+        refuse('named argument key given to redis.register_function is not a string');
+      }
+      // Of a copy: a number that was made a string would not be found again.
+      api.lua_pushvalue(L, -2);
+      const key = this.#lua.textAt(L, -1).toLowerCase();
+      this.#lua.pop(L);
+      if (key === 'function_name') {
+        name = this.#string(L, -1);
+        if (name === undefined) {
+          refuse('function_name argument given to redis.register_function must be a string');
+        }
+      } else if (key === 'description') {
+        description = this.#string(L, -1);
+        if (description === undefined) {
+          refuse('description argument given to redis.register_function must be a string');
+        }
+      } else if (key === 'callback') {
+        if (api.lua_type(L, -1) !== FUNCTION) {
+          refuse('callback argument given to redis.register_function must be a function');
+        }
+        api.lua_pushvalue(L, -1);
+        reference = this.#lua.reference(L);
+      } else if (key === 'flags') {
+        flags = this.#flags(L);
+      } else refuse('unknown argument given to redis.register_function');
+      this.#lua.pop(L);
+    }
+    if (name === undefined) refuse('redis.register_function must get a function name argument');
+    if (reference === undefined) refuse('redis.register_function must get a callback argument');
+    return { name, description, flags, reference };
+  }
+
+  #flags(L: number): readonly string[] {
+    const { api } = this.#lua;
+    if (api.lua_type(L, -1) !== TABLE) {
+      refuse('flags argument to redis.register_function must be a table representing function flags');
+    }
+    const given = new Set<string>();
+    for (let at = 1; ; at++) {
+      api.lua_rawgeti(L, -1, at);
+      const isEnd = api.lua_type(L, -1) === NIL;
+      const flag = this.#string(L, -1)?.toLowerCase() ?? '';
+      this.#lua.pop(L);
+      if (isEnd) return SCRIPT_FLAGS.filter((known) => given.has(known));
+      if (!SCRIPT_FLAGS.includes(flag)) refuse('unknown flag given');
+      given.add(flag);
+    }
+  }
+}

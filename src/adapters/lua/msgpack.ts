@@ -1,0 +1,309 @@
+/**
+ * The library `cmsgpack` of scripts: values as MessagePack (https://msgpack.org), which is shorter than JSON.
+ */
+
+import { ByteWriter } from '../../base/bytes.ts';
+import { BOOLEAN, NUMBER, STRING, TABLE } from './exports.ts';
+import { LuaArgumentError, LuaError, type LuaFunction, type LuaState } from './state.ts';
+
+/** Tables deeper in each other than this are written as nil. */
+const depthMax = 16;
+
+const about: Readonly<Record<string, string>> = {
+  _NAME: 'cmsgpack',
+  _VERSION: 'lua-cmsgpack 0.4.0',
+  _COPYRIGHT: 'Copyright (C) 2012, Salvatore Sanfilippo',
+  _DESCRIPTION: 'MessagePack C implementation for Lua',
+};
+
+/** Writes the head of something that has a length. @param short the code up to `shortMax`, and those of 8, 16 and 32 bits */
+function writeHead(
+  out: ByteWriter,
+  count: number,
+  shortMax: number,
+  codes: readonly [number, number | undefined, number, number],
+): void {
+  const [short, byte, word, long] = codes;
+  if (count <= shortMax) out.u8(short | count);
+  else if (byte !== undefined && count <= 0xff) {
+    out.u8(byte);
+    out.u8(count);
+  } else if (count <= 0xffff) {
+    out.u8(word);
+    out.u16(count);
+  } else {
+    out.u8(long);
+    out.u32(count);
+  }
+}
+
+function writeInteger(out: ByteWriter, value: number): void {
+  const isNegative = value < 0;
+  const bits = BigInt.asUintN(64, BigInt(value));
+  const raw = (code: number, bytes: number): void => {
+    out.u8(code);
+    for (let at = bytes - 1; at >= 0; at--) out.u8(Number((bits >> BigInt(8 * at)) & 0xffn));
+  };
+  if (isNegative) {
+    if (value >= -32) out.u8(value & 0xff);
+    else if (value >= -0x80) raw(0xd0, 1);
+    else if (value >= -0x8000) raw(0xd1, 2);
+    else if (value >= -0x8000_0000) raw(0xd2, 4);
+    else raw(0xd3, 8);
+  } else if (value <= 0x7f) out.u8(value);
+  else if (value <= 0xff) raw(0xcc, 1);
+  else if (value <= 0xffff) raw(0xcd, 2);
+  else if (value <= 0xffff_ffff) raw(0xce, 4);
+  else raw(0xcf, 8);
+}
+
+function writeNumber(out: ByteWriter, value: number): void {
+  if (Number.isInteger(value) && value >= -(2 ** 63) && value < 2 ** 63) {
+    writeInteger(out, value);
+    return;
+  }
+  const isSingle = Math.fround(value) === value;
+  const view = new DataView(new ArrayBuffer(isSingle ? 4 : 8));
+  if (isSingle) view.setFloat32(0, value);
+  else view.setFloat64(0, value);
+  out.u8(isSingle ? 0xca : 0xcb);
+  out.raw(new Uint8Array(view.buffer));
+}
+
+class Packer {
+  readonly #lua: LuaState;
+  readonly #L: number;
+  readonly out: ByteWriter = new ByteWriter(64);
+
+  constructor(lua: LuaState, L: number) {
+    this.#lua = lua;
+    this.#L = L;
+  }
+
+  /** Writes the value on top of the stack, and takes it off. */
+  write(depth: number): void {
+    const { api, machine } = this.#lua;
+    const L = this.#L;
+    machine.spend(1);
+    const type = api.lua_type(L, -1);
+    if (type === STRING) {
+      const bytes = this.#lua.viewAt(L, -1);
+      machine.spend(bytes.length >> 6);
+      writeHead(this.out, bytes.length, 31, [0xa0, 0xd9, 0xda, 0xdb]);
+      this.out.raw(bytes);
+    } else if (type === BOOLEAN) this.out.u8(api.lua_toboolean(L, -1) === 0 ? 0xc2 : 0xc3);
+    else if (type === NUMBER) writeNumber(this.out, api.lua_tonumber(L, -1));
+    else if (type === TABLE && depth < depthMax) this.#writeTable(depth + 1);
+    else this.out.u8(0xc0);
+    this.#lua.pop(L);
+  }
+
+  #writeTable(depth: number): void {
+    const { api } = this.#lua;
+    const L = this.#L;
+    this.#lua.reserve(L, 4);
+    const [count, isList] = this.#look();
+    if (isList) {
+      writeHead(this.out, count, 15, [0x90, undefined, 0xdc, 0xdd]);
+      for (let at = 1; at <= count; at++) {
+        api.lua_rawgeti(L, -1, at);
+        this.write(depth);
+      }
+      return;
+    }
+    writeHead(this.out, count, 15, [0x80, undefined, 0xde, 0xdf]);
+    api.lua_pushnil(L);
+    while (api.lua_next(L, -2) !== 0) {
+      api.lua_pushvalue(L, -2);
+      this.write(depth);
+      this.write(depth);
+    }
+  }
+
+  /** How many pairs the table on top has, and whether its keys are 1 to that number. */
+  #look(): [number, boolean] {
+    const { api, machine } = this.#lua;
+    const L = this.#L;
+    let count = 0;
+    let greatest = 0;
+    let isList = true;
+    api.lua_pushnil(L);
+    while (api.lua_next(L, -2) !== 0) {
+      machine.spend(1);
+      this.#lua.pop(L);
+      count++;
+      const key = api.lua_type(L, -1) === NUMBER ? api.lua_tonumber(L, -1) : 0;
+      if (key > 0 && Number.isInteger(key)) greatest = Math.max(greatest, key);
+      else isList = false;
+    }
+    return [count, isList && greatest === count];
+  }
+}
+
+class Unpacker {
+  readonly #lua: LuaState;
+  readonly #L: number;
+  readonly #bytes: Uint8Array;
+  readonly #view: DataView;
+  at: number;
+
+  constructor(lua: LuaState, L: number, bytes: Uint8Array, at: number) {
+    this.#lua = lua;
+    this.#L = L;
+    this.#bytes = bytes;
+    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+    this.at = at;
+  }
+
+  get isAtEnd(): boolean {
+    return this.at >= this.#bytes.length;
+  }
+
+  /** Passes over `count` bytes. @returns where they are */
+  #take(count: number): number {
+    const { at } = this;
+    if (at + count > this.#bytes.length) throw new LuaError('Missing bytes in input.');
+    this.at += count;
+    return at;
+  }
+
+  #length(bytes: 1 | 2 | 4): number {
+    const at = this.#take(bytes);
+    if (bytes === 1) return this.#view.getUint8(at);
+    return bytes === 2 ? this.#view.getUint16(at) : this.#view.getUint32(at);
+  }
+
+  /** Reads one value and pushes it. */
+  push(): void {
+    const { api, machine } = this.#lua;
+    const L = this.#L;
+    machine.spend(1);
+    const code = this.#view.getUint8(this.#take(1));
+    if (code <= 0x7f) api.lua_pushnumber(L, code);
+    else if (code >= 0xe0) api.lua_pushnumber(L, code - 0x100);
+    else if (code <= 0x8f) this.#pushMap(code & 0xf);
+    else if (code <= 0x9f) this.#pushList(code & 0xf);
+    else if (code <= 0xbf) this.#pushString(code & 0x1f);
+    else if (code === 0xc0) api.lua_pushnil(L);
+    else if (code === 0xc2 || code === 0xc3) api.lua_pushboolean(L, code & 1);
+    else if (code >= 0xca && code <= 0xd3) api.lua_pushnumber(L, this.#number(code));
+    else if (code >= 0xd9 && code <= 0xdb) {
+      this.#pushString(this.#length(code === 0xd9 ? 1 : code === 0xda ? 2 : 4));
+    } else if (code === 0xdc || code === 0xdd) this.#pushList(this.#length(code === 0xdc ? 2 : 4));
+    else if (code === 0xde || code === 0xdf) this.#pushMap(this.#length(code === 0xde ? 2 : 4));
+    else throw new LuaError('Bad data format in input.');
+  }
+
+  #number(code: number): number {
+    const view = this.#view;
+    switch (code) {
+      case 0xca:
+        return view.getFloat32(this.#take(4));
+      case 0xcb:
+        return view.getFloat64(this.#take(8));
+      case 0xcc:
+        return view.getUint8(this.#take(1));
+      case 0xcd:
+        return view.getUint16(this.#take(2));
+      case 0xce:
+        return view.getUint32(this.#take(4));
+      case 0xd0:
+        return view.getInt8(this.#take(1));
+      case 0xd1:
+        return view.getInt16(this.#take(2));
+      case 0xd2:
+        return view.getInt32(this.#take(4));
+      default:
+        // Redis reads uint64 (0xcf) as signed too.
+        return Number(view.getBigInt64(this.#take(8)));
+    }
+  }
+
+  #pushString(length: number): void {
+    const at = this.#take(length);
+    this.#lua.pushBytes(this.#L, this.#bytes.subarray(at, at + length));
+  }
+
+  #pushList(count: number): void {
+    const { api } = this.#lua;
+    this.#lua.reserve(this.#L, 2);
+    api.lua_createtable(this.#L, 0, 0);
+    for (let index = 1; index <= count; index++) {
+      this.push();
+      api.lua_rawseti(this.#L, -2, index);
+    }
+  }
+
+  #pushMap(count: number): void {
+    const { api } = this.#lua;
+    this.#lua.reserve(this.#L, 3);
+    api.lua_createtable(this.#L, 0, 0);
+    for (let left = count; left > 0; left--) {
+      this.push();
+      this.push();
+      api.lua_rawset(this.#L, -3);
+    }
+  }
+}
+
+function pack(lua: LuaState, L: number): number {
+  const { api } = lua;
+  const count = api.lua_gettop(L);
+  if (count === 0) throw new LuaArgumentError(0, 'MessagePack pack needs input.');
+  const packer = new Packer(lua, L);
+  lua.reserve(L, 1);
+  for (let at = 1; at <= count; at++) {
+    api.lua_pushvalue(L, at);
+    packer.write(0);
+  }
+  lua.pushBytes(L, packer.out.view());
+  return 1;
+}
+
+/**
+ * @param limit how many values at most; 0: all there are
+ * @param isPart answers first where the next value begins, or -1
+ */
+function unpack(lua: LuaState, L: number, limit: number, offset: number, isPart: boolean): number {
+  const { api } = lua;
+  const bytes = lua.checkBytes(L, 1).slice();
+  if (offset < 0 || limit < 0) {
+    throw new LuaError(
+      `Invalid request to unpack with offset of ${offset | 0} and limit of ${bytes.length}.`,
+    );
+  }
+  if (offset > bytes.length) {
+    throw new LuaError(`Start offset ${offset | 0} greater than input length ${bytes.length}.`);
+  }
+  const reader = new Unpacker(lua, L, bytes, offset);
+  const before = api.lua_gettop(L);
+  while (!reader.isAtEnd && (limit === 0 || api.lua_gettop(L) - before < limit)) {
+    lua.reserve(L, 1);
+    reader.push();
+  }
+  if (isPart && limit > 0) {
+    lua.reserve(L, 1);
+    api.lua_pushnumber(L, reader.isAtEnd ? -1 : reader.at);
+    api.lua_insert(L, before + 1);
+  }
+  return api.lua_gettop(L) - before;
+}
+
+/** Pushes the table of the library. */
+export function pushMsgpack(lua: LuaState): void {
+  const { api, main: L } = lua;
+  const offsetAt = (state: number, argument: number): number =>
+    api.lua_type(state, argument) <= 0 ? 0 : lua.checkLong(state, argument);
+  const functions: Readonly<Record<string, LuaFunction>> = {
+    pack: (state) => pack(lua, state),
+    unpack: (state) => unpack(lua, state, 0, 0, false),
+    unpack_one: (state) => unpack(lua, state, 1, offsetAt(state, 2), true),
+    unpack_limit: (state) => unpack(lua, state, lua.checkLong(state, 2), offsetAt(state, 3), true),
+  };
+  api.lua_createtable(L, 0, 8);
+  lua.setFunctions(L, functions);
+  for (const [name, text] of Object.entries(about)) {
+    lua.pushText(L, text);
+    api.lua_setfield(L, -2, lua.name(name));
+  }
+}

@@ -1,0 +1,233 @@
+/**
+ * The table `redis` of a script, which Valkey calls `server`: its way to commands, and what Redis puts beside them.
+ *
+ * https://redis.io/docs/latest/develop/interact/programmability/lua-api/
+ */
+
+import crypto from 'node:crypto';
+import { type ByteString, bytesOf, utf8Text } from '../../base/bytes.ts';
+import type { Log } from '../../ports/log.ts';
+import type { ScriptHost } from '../../ports/scripts.ts';
+import { formatDouble } from '../../resp/number.ts';
+import { ErrorReply, type RespValue } from '../../resp/value.ts';
+import { NUMBER, STRING } from './exports.ts';
+import type { LuaFunction, LuaState } from './state.ts';
+import { type LuaValues, ofC } from './values.ts';
+
+/** Levels of `redis.log`, from 0 on. */
+const levels = ['debug', 'debug', 'info', 'warn'] as const;
+
+const constants: Readonly<Record<string, number>> = {
+  LOG_DEBUG: 0,
+  LOG_VERBOSE: 1,
+  LOG_NOTICE: 2,
+  LOG_WARNING: 3,
+  REPL_NONE: 0,
+  REPL_AOF: 1,
+  REPL_SLAVE: 2,
+  REPL_REPLICA: 2,
+  REPL_ALL: 3,
+};
+
+const notArguments = 'Lua redis lib command arguments must be strings or integers';
+const stepsOfCommand = 2000;
+const notLoading = 'redis.register_function can only be called on FUNCTION LOAD command';
+const noArguments = 'Please specify at least one argument for this redis lib call';
+
+export function sha1Of(bytes: Uint8Array): string {
+  // In one call where Node.js has it: 20.12 and later.
+  return crypto.hash?.('sha1', bytes) ?? crypto.createHash('sha1').update(bytes).digest('hex');
+}
+
+export class LuaRedis {
+  readonly #lua: LuaState;
+  readonly #values: LuaValues;
+  readonly #log: Log;
+  /** Carries out the commands of the script that runs. */
+  host: ScriptHost<RespValue> | undefined = undefined;
+
+  constructor(lua: LuaState, values: LuaValues, log: Log) {
+    this.#lua = lua;
+    this.#values = values;
+    this.#log = log;
+  }
+
+  /** Pushes the table. @param version of Redis that commands follow */
+  push(version: string): void {
+    const { api, main } = this.#lua;
+    api.lua_createtable(main, 0, 32);
+    this.#lua.setFunctions(main, {
+      call: (L) => this.#call(L, true),
+      pcall: (L) => this.#call(L, false),
+      error_reply: (L) => this.#errorReply(L),
+      status_reply: (L) => this.#statusReply(L),
+      sha1hex: (L) => this.#sha1hex(L),
+      log: (L) => this.#logLine(L),
+      setresp: (L) => this.#setProtocol(L),
+      acl_check_cmd: (L) => this.#checkCommand(L),
+      replicate_commands: (L) => this.#pushBoolean(L, true),
+      set_repl: () => 0,
+      breakpoint: (L) => this.#pushBoolean(L, false),
+      debug: () => 0,
+    });
+    this.#setConstants(version, Object.entries(constants));
+  }
+
+  /** The same for a library that is loaded. @param register `redis.register_function` */
+  pushLoading(version: string, register: LuaFunction): void {
+    this.#lua.pushTable({
+      // A function may have kept it.
+      register_function: (L) => (this.host === undefined ? register(L) : this.#refuse(L, notLoading)),
+      log: (L) => this.#logLine(L),
+    });
+    this.#setConstants(
+      version,
+      Object.entries(constants).filter(([name]) => name.startsWith('LOG_')),
+    );
+  }
+
+  /** Puts numbers, and the version, into the table on top of the stack. */
+  #setConstants(version: string, numbers: readonly [string, number][]): void {
+    const { api, main } = this.#lua;
+    // Valkey began as Redis 7.2.4, so one version stands for both.
+    const versionNumber = numberOf(version);
+    const versions = { REDIS_VERSION_NUM: versionNumber, VALKEY_VERSION_NUM: versionNumber };
+    for (const [name, value] of [...numbers, ...Object.entries(versions)]) {
+      api.lua_pushnumber(main, value);
+      api.lua_setfield(main, -2, this.#lua.name(name));
+    }
+    const texts = { REDIS_VERSION: version, VALKEY_VERSION: version, SERVER_NAME: 'dure' };
+    for (const [name, text] of Object.entries(texts)) {
+      this.#lua.pushText(main, text);
+      api.lua_setfield(main, -2, this.#lua.name(name));
+    }
+  }
+
+  #pushBoolean(L: number, value: boolean): number {
+    this.#lua.api.lua_pushboolean(L, value ? 1 : 0);
+    return 1;
+  }
+
+  /** The arguments of a command, or undefined where one is neither a string nor a number. */
+  #arguments(L: number): Uint8Array[] | undefined {
+    const { api } = this.#lua;
+    const count = api.lua_gettop(L);
+    const args: Uint8Array[] = new Array(count);
+    for (let at = 1; at <= count; at++) {
+      const type = api.lua_type(L, at);
+      if (type === STRING) args[at - 1] = this.#lua.bytesAt(L, at);
+      else if (type === NUMBER) {
+        // Adding 0 turns -0 into 0, as Redis does here.
+        args[at - 1] = bytesOf(formatDouble(api.lua_tonumber(L, at) + 0));
+      } else return undefined;
+    }
+    // Off the stack, which has room for no more than 8000 values, so that the reply has some.
+    api.lua_settop(L, 0);
+    return args;
+  }
+
+  /** @param raises an error of the command ends the script, unless that catches it; else it is returned */
+  #call(L: number, raises: boolean): number {
+    const args = this.#arguments(L);
+    if (args === undefined || args.length === 0) {
+      return this.#fail(L, `ERR ${args === undefined ? notArguments : noArguments}`, raises);
+    }
+    const reply = this.host!.call(args);
+    // Some commands take long: every few of them somebody looks at the clock.
+    this.#lua.machine.spend(stepsOfCommand);
+    if (reply instanceof ErrorReply) return this.#fail(L, reply.line, raises, true);
+    this.#values.push(L, reply);
+    return 1;
+  }
+
+  /** @param isCounted the command has counted the error, which Redis notes in a field of its own */
+  #fail(L: number, line: ByteString, raises: boolean, isCounted = false): number {
+    this.#pushLine(L, 'err', line);
+    if (isCounted) {
+      this.#lua.api.lua_pushboolean(L, 1);
+      this.#lua.api.lua_setfield(L, -2, this.#lua.name('ignore_error_stats_update'));
+    }
+    return raises ? this.#lua.api.lua_error(L) : 1;
+  }
+
+  /** Ends a call that makes no sense. */
+  #refuse(L: number, message: string): number {
+    return this.#fail(L, `ERR ${message}`, true);
+  }
+
+  #pushLine(L: number, field: string, line: ByteString): void {
+    const { api } = this.#lua;
+    this.#lua.reserve(L, 4);
+    api.lua_createtable(L, 0, 1);
+    this.#lua.pushText(L, line);
+    api.lua_setfield(L, -2, this.#lua.name(field));
+  }
+
+  /** The one argument of a function, or undefined if there is not one string. */
+  #line(L: number): ByteString | undefined {
+    const { api } = this.#lua;
+    const isLine = api.lua_gettop(L) === 1 && api.lua_type(L, 1) === STRING;
+    return isLine ? this.#lua.textAt(L, 1) : undefined;
+  }
+
+  #errorReply(L: number): number {
+    const given = this.#line(L);
+    const line = given === undefined ? undefined : ofC(given).replace(/^-/, '');
+    if (line === undefined) this.#pushLine(L, 'err', 'ERR wrong number or type of arguments');
+    else this.#pushLine(L, 'err', line.includes(' ') ? line : `ERR ${line}`);
+    return 1;
+  }
+
+  #statusReply(L: number): number {
+    const line = this.#line(L);
+    if (line === undefined) this.#pushLine(L, 'err', 'ERR wrong number or type of arguments');
+    else this.#pushLine(L, 'ok', line);
+    return 1;
+  }
+
+  #sha1hex(L: number): number {
+    const { api } = this.#lua;
+    if (api.lua_gettop(L) !== 1) return this.#refuse(L, 'wrong number of arguments');
+    this.#lua.pushText(L, sha1Of(api.lua_isstring(L, 1) === 0 ? new Uint8Array(0) : this.#lua.viewAt(L, 1)));
+    return 1;
+  }
+
+  #logLine(L: number): number {
+    const { api } = this.#lua;
+    const count = api.lua_gettop(L);
+    if (count < 2) return this.#refuse(L, 'redis.log() requires two arguments or more.');
+    if (api.lua_isnumber(L, 1) === 0) return this.#refuse(L, 'First argument must be a number (log level).');
+    const level = levels[Math.trunc(api.lua_tonumber(L, 1))];
+    if (level === undefined) return this.#refuse(L, 'Invalid debug level.');
+    const words: string[] = [];
+    for (let at = 2; at <= count; at++) {
+      if (api.lua_isstring(L, at) !== 0) words.push(utf8Text(this.#lua.viewAt(L, at)));
+    }
+    this.#log.write(level, 'script', { message: words.join(' ') });
+    return 0;
+  }
+
+  #setProtocol(L: number): number {
+    const { api } = this.#lua;
+    if (api.lua_gettop(L) !== 1) return this.#refuse(L, 'redis.setresp() requires one argument.');
+    const version = api.lua_tonumber(L, 1);
+    if (version !== 2 && version !== 3) return this.#refuse(L, 'RESP version must be 2 or 3.');
+    this.#values.protocol = version;
+    return 0;
+  }
+
+  #checkCommand(L: number): number {
+    const args = this.#arguments(L);
+    if (args === undefined) return this.#refuse(L, notArguments);
+    if (args.length === 0) return this.#refuse(L, noArguments);
+    const isPermitted = this.host!.permits(args);
+    if (isPermitted === undefined) return this.#refuse(L, 'Invalid command passed to redis.acl_check_cmd()');
+    return this.#pushBoolean(L, isPermitted);
+  }
+}
+
+/** `7.2.4` as 0x070204. */
+function numberOf(version: string): number {
+  const [major = 0, minor = 0, patch = 0] = version.split('.').map(Number);
+  return major * 65_536 + minor * 256 + patch;
+}

@@ -1,0 +1,342 @@
+/**
+ * Sandbox: the global variables that scripts see, and that none of them can change.
+ *
+ * All scripts share a Lua state, so what one leaves behind would change what the next one does. In Redis tables can be marked
+ * as read-only, which is a change of Lua itself. Here a script sees *fronts*: empty tables whose metatable reads from the
+ * table behind, and refuses to write. The few functions that pass by metatables (`rawset`, `next`, `table.insert`) know fronts.
+ */
+
+import { FUNCTION, GLOBALS, LIGHT_USERDATA, STRING, TABLE, UPVALUE } from './exports.ts';
+import { formatLong, parseLong, placeLong } from './format.ts';
+import { Random48, randomFunctions } from './random.ts';
+import { LuaError, type LuaFunction, type LuaState } from './state.ts';
+
+/** Compiled code begins with it, and could do anything: a space before it makes it source code, which it is not. */
+const compiledMark = 0x1b;
+/** Valkey's name for the table `redis`. */
+const redisAlias = 'server';
+const readOnly = 'Attempt to modify a readonly table';
+/** What Redis takes out, as it reaches the host or other scripts. */
+const removed = ['print', 'dofile', 'loadfile', 'setfenv', 'getfenv', 'newproxy', 'require', 'module'];
+/** Functions that write to a table without asking its metatable, and those that read so. */
+const writers = ['rawset', 'setmetatable', 'table.insert', 'table.remove', 'table.sort', 'table.setn'];
+const readers = ['rawget', 'next', 'table.foreach', 'table.maxn'];
+/** Functions that take places in a string, from that argument on. */
+const placers = { 'string.sub': 2, 'string.byte': 2, 'string.find': 3, 'string.match': 3 };
+
+/** Of `lua_gc`: begin to collect; how much memory is used, KiB. */
+const gcRestart = 1;
+const gcCount = 3;
+/** Begin to collect, again after how much growth, and how fast, per cent. */
+const gcUsual = [
+  [gcRestart, 0],
+  [6, 200],
+  [7, 200],
+] as const;
+/** More than small scripts leave behind. */
+const garbageKiB = 4096;
+
+export class LuaSandbox {
+  readonly #lua: LuaState;
+  /** By the place of a front: the table behind. */
+  readonly #behind: Map<number, number> = new Map();
+  /** The true table of global variables. */
+  #globals = 0;
+  /** What a library sees instead while it is loaded, and the metatable of what both stand behind. */
+  #loading = 0;
+  #metatableOfFront = 0;
+  /** A script has called `collectgarbage`. */
+  #isCollectorSet = false;
+  /** To be seeded before each script. */
+  readonly random: Random48 = new Random48();
+
+  constructor(lua: LuaState) {
+    this.#lua = lua;
+  }
+
+  /**
+   * Builds the globals of a new state.
+   * @param libraries each pushes the table of one library
+   */
+  build(libraries: Readonly<Record<string, () => void>>): void {
+    const { api, main: L } = this.#lua;
+    for (const [name, push] of Object.entries(libraries)) {
+      push();
+      this.#setGlobal(name);
+    }
+    for (const name of removed) {
+      api.lua_pushnil(L);
+      this.#setGlobal(name);
+    }
+    this.#getGlobal('math');
+    this.#lua.setFunctions(L, randomFunctions(this.#lua, this.random));
+    api.lua_settop(L, 0);
+    for (const path of writers) this.#wrap(path, (original) => (state) => this.#write(state, original));
+    for (const path of readers) this.#wrap(path, (original) => (state) => this.#read(state, original));
+    this.#wrap('string.format', (original) => formatLong(this.#lua, original));
+    for (const [path, first] of Object.entries(placers))
+      this.#wrap(path, (original) => placeLong(this.#lua, first, original));
+    this.#wrap('tonumber', (original) => parseLong(this.#lua, original));
+    this.#wrap('collectgarbage', (original) => (state) => {
+      this.#isCollectorSet = true;
+      return original(state);
+    });
+    this.#wrap('getmetatable', (original) => (state) => this.#metatable(state, original));
+    this.#wrap('pcall', (original) => (state) => this.#protectedCall(state, original));
+    this.#wrap('loadstring', (original) => (state) => this.#loadString(state, original));
+    const reader = this.#lua.pointerTo((state) => this.#nextPiece(state));
+    this.#wrap('load', (original) => (state) => this.#load(state, original, reader));
+    this.#wrapPairs();
+    for (const name of ['string', 'table', 'math', 'coroutine', ...Object.keys(libraries)]) this.#front(name);
+    this.#getGlobal('redis');
+    this.#setGlobal(redisAlias);
+    this.#frontOfStrings();
+    this.#nameNull();
+    this.#frontOfGlobals();
+  }
+
+  /**
+   * Lets Lua collect as usual, whatever the script before has set; and at once, where that left much behind. To begin with each script
+   * would cost small ones more than all else.
+   */
+  resetCollector(): void {
+    const { api, main } = this.#lua;
+    if (this.#isCollectorSet) for (const [what, value] of gcUsual) api.lua_gc(main, what, value);
+    else if (api.lua_gc(main, gcCount, 0) > garbageKiB) api.lua_gc(main, gcRestart, 0);
+    this.#isCollectorSet = false;
+  }
+
+  /** Takes the value on top of the stack as a global variable. */
+  set(L: number, name: string): void {
+    const { api } = this.#lua;
+    this.#lua.pushReference(L, this.#globals);
+    api.lua_insert(L, -2);
+    api.lua_setfield(L, -2, this.#lua.name(name));
+    this.#lua.pop(L);
+  }
+
+  /** Builds what a library sees while it is loaded: the table that `push` pushes, as `redis` and `server`, and nothing else. */
+  buildLoading(push: () => void): void {
+    const { api, main: L } = this.#lua;
+    api.lua_createtable(L, 0, 1);
+    push();
+    this.#refuseMissing();
+    this.#pushFront();
+    api.lua_pushvalue(L, -1);
+    api.lua_setfield(L, -3, this.#lua.name(redisAlias));
+    api.lua_setfield(L, -2, this.#lua.name('redis'));
+    this.#refuseMissing();
+    this.#loading = this.#lua.reference(L);
+  }
+
+  /** From now on code sees the globals of a library that is loaded, or (false) those of scripts. */
+  setLoading(isLoading: boolean): void {
+    const { api, main: L } = this.#lua;
+    this.#lua.pushReference(L, this.#metatableOfFront);
+    this.#lua.pushReference(L, isLoading ? this.#loading : this.#globals);
+    api.lua_setfield(L, -2, this.#lua.name('__index'));
+    this.#lua.pop(L);
+  }
+
+  #getGlobal(name: string): void {
+    this.#lua.api.lua_getfield(this.#lua.main, GLOBALS, this.#lua.name(name));
+  }
+
+  #setGlobal(name: string): void {
+    this.#lua.api.lua_setfield(this.#lua.main, GLOBALS, this.#lua.name(name));
+  }
+
+  /** Puts a function of ours before one of Lua's, which it may call on the same arguments: errors are as without it. */
+  #wrap(path: string, wrapper: (original: LuaFunction) => LuaFunction): void {
+    const { api, main: L, machine } = this.#lua;
+    const [name = '', table] = path.split('.').reverse();
+    if (table === undefined) api.lua_pushvalue(L, GLOBALS);
+    else this.#getGlobal(table);
+    api.lua_getfield(L, -1, this.#lua.name(name));
+    const original = api.lua_tocfunction(L, -1);
+    this.#lua.pop(L);
+    this.#lua.pushFunction(
+      L,
+      wrapper(machine.exports.__indirect_function_table.get(original) as LuaFunction),
+    );
+    api.lua_setfield(L, -2, this.#lua.name(name));
+    this.#lua.pop(L);
+  }
+
+  #behindOf(L: number): number | undefined {
+    const { api } = this.#lua;
+    return api.lua_type(L, 1) === TABLE ? this.#behind.get(api.lua_topointer(L, 1)) : undefined;
+  }
+
+  #write(L: number, original: LuaFunction): number {
+    if (this.#behindOf(L) !== undefined) throw new LuaError(readOnly, false);
+    return original(L);
+  }
+
+  #read(L: number, original: LuaFunction): number {
+    const behind = this.#behindOf(L);
+    if (behind !== undefined) {
+      this.#lua.pushReference(L, behind);
+      this.#lua.api.lua_replace(L, 1);
+    }
+    return original(L);
+  }
+
+  #metatable(L: number, original: LuaFunction): number {
+    const isOpen = this.#behindOf(L) === undefined && this.#lua.api.lua_type(L, 1) !== LIGHT_USERDATA;
+    if (isOpen) return original(L);
+    this.#lua.api.lua_pushnil(L);
+    return 1;
+  }
+
+  /** As in Redis, an error table that `pcall` caught is given as its text. */
+  #protectedCall(L: number, original: LuaFunction): number {
+    const { api } = this.#lua;
+    const count = original(L);
+    if (count !== 2 || api.lua_toboolean(L, -2) !== 0 || api.lua_type(L, -1) !== TABLE) return count;
+    api.lua_getfield(L, -1, this.#lua.name('err'));
+    // Of any other table what has no text comes with it.
+    if (api.lua_isstring(L, -1) === 0) return count + 1;
+    api.lua_replace(L, -2);
+    return count;
+  }
+
+  /** Compiles source code alone. */
+  #loadString(L: number, original: LuaFunction): number {
+    const { api } = this.#lua;
+    if (api.lua_isstring(L, 1) === 0 || this.#lua.viewAt(L, 1)[0] !== compiledMark) return original(L);
+    if (api.lua_type(L, 2) <= 0) {
+      api.lua_settop(L, 1);
+      api.lua_pushvalue(L, 1);
+    }
+    this.#lua.pushText(L, ` ${this.#lua.textAt(L, 1)}`);
+    api.lua_replace(L, 1);
+    return original(L);
+  }
+
+  /** As `loadstring`, of the pieces that a function gives: they go through `reader`. */
+  #load(L: number, original: LuaFunction, reader: number): number {
+    const { api } = this.#lua;
+    if (api.lua_type(L, 1) !== FUNCTION) return original(L);
+    api.lua_pushvalue(L, 1);
+    api.lua_pushboolean(L, 1);
+    api.lua_pushcclosure(L, reader, 2);
+    api.lua_replace(L, 1);
+    return original(L);
+  }
+
+  /** Gives the next piece of a source. It was made with the function that has them, and whether none was given yet. */
+  #nextPiece(L: number): number {
+    const { api } = this.#lua;
+    api.lua_pushvalue(L, UPVALUE);
+    api.lua_call(L, 0, 1);
+    if (api.lua_toboolean(L, UPVALUE - 1) === 0 || api.lua_type(L, -1) !== STRING) return 1;
+    if (this.#lua.viewAt(L, -1)[0] === compiledMark) this.#lua.pushText(L, ` ${this.#lua.textAt(L, -1)}`);
+    api.lua_pushboolean(L, 0);
+    api.lua_replace(L, UPVALUE - 1);
+    return 1;
+  }
+
+  /** `pairs` of a front gives `next`, which knows fronts; of any other table Lua's own, which is quicker. */
+  #wrapPairs(): void {
+    const { api, main: L } = this.#lua;
+    this.#getGlobal('next');
+    const next = this.#lua.reference(L);
+    this.#getGlobal('pairs');
+    const original = api.lua_tocfunction(L, -1);
+    const pairs = this.#lua.machine.exports.__indirect_function_table.get(original);
+    // Lua's own `next`, which `pairs` keeps.
+    api.lua_getupvalue(L, -1, 1);
+    this.#lua.pushFunction(
+      L,
+      (state) => {
+        if (this.#behindOf(state) === undefined) return pairs(state);
+        this.#lua.pushReference(state, next);
+        api.lua_pushvalue(state, 1);
+        api.lua_pushnil(state);
+        return 3;
+      },
+      1,
+    );
+    this.#setGlobal('pairs');
+    api.lua_settop(L, 0);
+  }
+
+  /** Replaces the table on top of the stack by a front. */
+  #pushFront(): void {
+    const { api, main: L } = this.#lua;
+    api.lua_createtable(L, 0, 0);
+    api.lua_createtable(L, 0, 3);
+    api.lua_pushvalue(L, -3);
+    api.lua_setfield(L, -2, this.#lua.name('__index'));
+    this.#lua.pushFunction(L, () => {
+      throw new LuaError(readOnly);
+    });
+    api.lua_setfield(L, -2, this.#lua.name('__newindex'));
+    api.lua_setmetatable(L, -2);
+    const place = api.lua_topointer(L, -1);
+    api.lua_insert(L, -2);
+    this.#behind.set(place, this.#lua.reference(L));
+  }
+
+  #front(name: string): void {
+    this.#getGlobal(name);
+    this.#pushFront();
+    this.#setGlobal(name);
+  }
+
+  /** `('x'):rep(3)` looks into the metatable of strings, which all scripts share too. */
+  #frontOfStrings(): void {
+    const { api, main: L } = this.#lua;
+    this.#lua.pushText(L, '');
+    api.lua_getmetatable(L, -1);
+    this.#getGlobal('string');
+    api.lua_setfield(L, -2, this.#lua.name('__index'));
+    api.lua_pushvalue(L, -1);
+    this.#pushFront();
+    api.lua_setfield(L, -2, this.#lua.name('__metatable'));
+    api.lua_settop(L, 0);
+  }
+
+  /** `tostring(cjson.null)`, which some scripts look for. */
+  #nameNull(): void {
+    const { api, main: L } = this.#lua;
+    api.lua_pushlightuserdata(L, 0);
+    this.#lua.pushTable({
+      __tostring: (state) => {
+        this.#lua.pushText(state, 'userdata: (nil)');
+        return 1;
+      },
+    });
+    api.lua_setmetatable(L, -2);
+    api.lua_settop(L, 0);
+  }
+
+  /** Who reads from the table on top of the stack what is not there gets an error. */
+  #refuseMissing(): void {
+    const { api, main: L } = this.#lua;
+    api.lua_createtable(L, 0, 1);
+    this.#lua.pushFunction(L, (state) => {
+      const name = api.lua_isstring(state, 2) === 0 ? '?' : this.#lua.textAt(state, 2);
+      throw new LuaError(`Script attempted to access nonexistent global variable '${name}'`);
+    });
+    api.lua_setfield(L, -2, this.#lua.name('__index'));
+    api.lua_setmetatable(L, -2);
+  }
+
+  #frontOfGlobals(): void {
+    const { api, main: L } = this.#lua;
+    api.lua_pushvalue(L, GLOBALS);
+    this.#refuseMissing();
+    api.lua_pushvalue(L, -1);
+    this.#globals = this.#lua.reference(L);
+    this.#pushFront();
+    api.lua_getmetatable(L, -1);
+    this.#metatableOfFront = this.#lua.reference(L);
+    api.lua_pushvalue(L, -1);
+    this.set(L, '_G');
+    // What is compiled from now on has the front for its globals.
+    api.lua_replace(L, GLOBALS);
+    api.lua_settop(L, 0);
+  }
+}

@@ -1,0 +1,307 @@
+/**
+ * Runs scripts in Lua: the real side of the port `src/ports/scripts.ts`.
+ *
+ * One Lua state serves all scripts of a node, one after the other. It keeps what it compiled. A script that is ended from
+ * outside (its time is up, there is no memory, a command needs data that is not there yet) leaves the state in the middle of
+ * something, so it is set back to how it began.
+ */
+
+import type { ByteString } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { Log } from '../../ports/log.ts';
+import type { LibraryFunction, Script, ScriptEngine, ScriptHost, ScriptLimits } from '../../ports/scripts.ts';
+import { ErrorReply, type RespValue } from '../../resp/value.ts';
+import { bitFunctions } from './bit.ts';
+import { MULTIPLE, STRING, TABLE } from './exports.ts';
+import { LuaJson } from './json.ts';
+import { LuaLibrary } from './library.ts';
+import { busyMilliseconds, LuaPanic, LuaTimeout } from './machine.ts';
+import { pushMsgpack } from './msgpack.ts';
+import { LuaRedis, sha1Of } from './redis.ts';
+import { LuaSandbox } from './sandbox.ts';
+import { LuaError, LuaState } from './state.ts';
+import { structFunctions } from './struct.ts';
+import { errorOfLine, LuaValues } from './values.ts';
+
+/** So many compiled scripts are kept. */
+const compiledMax = 1000;
+/** Error that there is no memory, as `lua_pcall` answers it. */
+const errorOfMemory = 4;
+/** Where `lua_Debug` has what is asked for: kind of function, source, line. */
+const debugWhat = 12;
+const debugSource = 16;
+const debugLine = 20;
+const debugBytes = 100;
+
+/** What is made anew when memory had to grow and the state is set back. */
+interface Room {
+  readonly lua: LuaState;
+  readonly values: LuaValues;
+  readonly redis: LuaRedis;
+  readonly json: LuaJson;
+  readonly sandbox: LuaSandbox;
+  readonly library: LuaLibrary;
+  /** References to functions, by SHA-1 of their source; those of libraries with their name behind it. */
+  readonly compiled: Map<string, number>;
+  /** Our error handler, and what it writes to. */
+  readonly handler: number;
+  readonly debug: number;
+}
+
+export class LuaScripts implements ScriptEngine<RespValue> {
+  readonly #limits: ScriptLimits;
+  readonly #version: string;
+  readonly #log: Log;
+  #room: Room | undefined;
+  /** The last one: clients that use EVAL send the same source again and again. */
+  #hashed: Script | undefined;
+  /** Where the error happened that ended the script: `on @user_script:3.` */
+  #place = '';
+
+  /** @param version of Redis that scripts are told */
+  constructor(limits: ScriptLimits, version: string, log: Log) {
+    this.#limits = limits;
+    this.#version = version;
+    this.#log = log;
+  }
+
+  /** Does what takes long the first time (some 50 ms), so that no client waits for it. */
+  prepare(): void {
+    this.#room ??= this.#makeRoom();
+  }
+
+  sha1(bytes: Uint8Array): string {
+    if (this.#hashed === undefined || Buffer.compare(this.#hashed.source, bytes) !== 0)
+      this.#hashed = { sha: sha1Of(bytes), source: new Uint8Array(bytes) };
+    return this.#hashed.sha;
+  }
+
+  problemOf(source: Uint8Array): RespValue | undefined {
+    return this.#guarded((room) => {
+      const { main } = room.lua;
+      const isFunction = room.lua.load(main, source, '@user_script');
+      const problem = isFunction ? undefined : this.#compileError(room);
+      room.lua.pop(main);
+      return problem;
+    });
+  }
+
+  functionsOf(
+    library: Script,
+  ): { readonly functions: readonly LibraryFunction[] } | { readonly problem: RespValue } {
+    return this.#guarded((room) => {
+      room.lua.api.lua_settop(room.lua.main, 0);
+      const problem = this.#loadLibrary(room, library);
+      if (problem !== undefined) return { problem };
+      const functions = [...room.library.functions.values()];
+      return { functions: functions.map(({ name, description, flags }) => ({ name, description, flags })) };
+    });
+  }
+
+  run(
+    script: Script,
+    keys: readonly (Uint8Array | ByteString)[],
+    args: readonly Uint8Array[],
+    seed: number,
+    host: ScriptHost<RespValue>,
+    name?: string,
+  ): RespValue {
+    return this.#guarded((room) => this.#run(room, script, keys, args, seed, host, name));
+  }
+
+  /** Does something with the state, which is set back if that is ended from outside. */
+  #guarded<T>(use: (room: Room) => T): T {
+    this.#room ??= this.#makeRoom();
+    const room = this.#room;
+    const { timeMs } = this.#limits;
+    try {
+      return room.lua.machine.within(timeMs, () => use(room));
+    } catch (error) {
+      room.redis.host = undefined;
+      room.compiled.clear();
+      if (!room.lua.restore()) this.#room = undefined;
+      throw this.#reasonOf(error);
+    }
+  }
+
+  #reasonOf(error: unknown): unknown {
+    const { timeMs, memoryBytes } = this.#limits;
+    if (error instanceof LuaTimeout) {
+      const message = `Script killed: it ran longer than ${timeMs} ms, and a node serves nobody else meanwhile; nothing was written`;
+      return new CodedError('invalid', 'fail', message);
+    }
+    // Lua gave up, or went deeper than the stack of the machine goes.
+    if (!(error instanceof LuaPanic) && !(error instanceof RangeError)) return error;
+    const message = `Script killed: not enough memory, scripts may use ${memoryBytes} bytes; nothing was written`;
+    return new CodedError('invalid', 'fail', message);
+  }
+
+  #makeRoom(): Room {
+    const lua = new LuaState(this.#limits.memoryBytes);
+    const values = new LuaValues(lua);
+    const redis = new LuaRedis(lua, values, this.#log);
+    const sandbox = new LuaSandbox(lua);
+    const json = new LuaJson(lua);
+    const library = new LuaLibrary(lua);
+    sandbox.build({
+      redis: () => redis.push(this.#version),
+      cjson: () => json.push(),
+      cmsgpack: () => pushMsgpack(lua),
+      struct: () => lua.pushTable(structFunctions(lua)),
+      bit: () => lua.pushTable(bitFunctions(lua)),
+      // As in Valkey, `os` has one function: the CPU time in seconds.
+      os: () =>
+        lua.pushTable({
+          clock: (L) => {
+            lua.api.lua_pushnumber(L, busyMilliseconds() / 1000);
+            return 1;
+          },
+        }),
+    });
+    sandbox.buildLoading(() => redis.pushLoading(this.#version, (L) => library.register(L)));
+    const debug = lua.api.malloc(debugBytes);
+    lua.pushFunction(lua.main, (L) => this.#noteError(lua, debug, L));
+    const handler = lua.reference(lua.main);
+    lua.keep();
+    return { lua, values, redis, json, sandbox, library, compiled: new Map(), handler, debug };
+  }
+
+  /** Called where an error happened, before the stack is unwound. Leaves the error as it is. */
+  #noteError(lua: LuaState, debug: number, L: number): number {
+    const { api, machine } = lua;
+    this.#place = '';
+    // A function of C that failed was called by the script one level above.
+    for (const level of [1, 2]) {
+      if (api.lua_getstack(L, level, debug) === 0) return 1;
+      api.lua_getinfo(L, lua.name('Sl'), debug);
+      const { view } = machine;
+      if (level === 1 && lua.cText(view.getUint32(debug + debugWhat, true)) === 'C') continue;
+      const source = lua.cText(view.getUint32(debug + debugSource, true));
+      this.#place = `, on ${source}:${view.getInt32(debug + debugLine, true)}.`;
+      return 1;
+    }
+    return 1;
+  }
+
+  #compileError({ lua }: Room, what = 'script (new function)'): ErrorReply {
+    return errorOfLine(`ERR Error compiling ${what}: ${lua.textAt(lua.main, -1)}`);
+  }
+
+  /** Runs a library, and keeps the functions that it registers. @returns why that cannot be */
+  #loadLibrary(room: Room, { sha, source }: Script): ErrorReply | undefined {
+    const { lua, sandbox, library, compiled } = room;
+    const { api, main: L } = lua;
+    library.functions.clear();
+    if (!lua.load(L, source, '@user_function')) return this.#compileError(room, 'function');
+    sandbox.setLoading(true);
+    const status = api.lua_pcall(L, 0, 0, 0);
+    sandbox.setLoading(false);
+    if (status === errorOfMemory) throw new LuaPanic('not enough memory');
+    const { functions } = library;
+    if (status !== 0) {
+      for (const { reference } of functions.values()) lua.unreference(reference);
+      return errorOfLine(`ERR Error registering functions: ERR ${lua.describe(L, -1)}`);
+    }
+    if (compiled.size + functions.size > compiledMax) this.#forget(room);
+    for (const { name, reference } of functions.values()) compiled.set(`${sha} ${name}`, reference);
+    return undefined;
+  }
+
+  #run(
+    room: Room,
+    script: Script,
+    keys: readonly (Uint8Array | ByteString)[],
+    args: readonly Uint8Array[],
+    seed: number,
+    host: ScriptHost<RespValue>,
+    name: string | undefined,
+  ): RespValue {
+    const { lua, values, redis, json, sandbox, handler } = room;
+    const { api, main: L } = lua;
+    api.lua_settop(L, 0);
+    sandbox.resetCollector();
+    lua.pushReference(L, handler);
+    const problem =
+      name === undefined ? this.#pushScript(room, script) : this.#pushFunction(room, script, name);
+    if (problem !== undefined) return problem;
+    const isFunction = name !== undefined;
+    this.#pushList(room, keys);
+    if (isFunction) api.lua_pushnil(L);
+    sandbox.set(L, 'KEYS');
+    this.#pushList(room, args);
+    if (isFunction) api.lua_pushnil(L);
+    sandbox.set(L, 'ARGV');
+    sandbox.random.seed(seed);
+    values.protocol = 2;
+    json.reset();
+    redis.host = host;
+    const status = api.lua_pcall(L, isFunction ? 2 : 0, MULTIPLE, 1);
+    redis.host = undefined;
+    if (status === errorOfMemory) throw new LuaPanic('not enough memory');
+    if (status !== 0) return this.#errorOf(room, name ?? script.sha);
+    // The first result is the reply.
+    if (api.lua_gettop(L) === 1) return null;
+    api.lua_settop(L, 2);
+    try {
+      return values.take(L);
+    } catch (error) {
+      if (error instanceof LuaError) return new ErrorReply('ERR', error.message);
+      throw error;
+    }
+  }
+
+  /** Pushes the function of a script. @returns why it cannot be compiled */
+  #pushScript(room: Room, { sha, source }: Script): ErrorReply | undefined {
+    const { lua, compiled } = room;
+    const known = compiled.get(sha);
+    if (known !== undefined) {
+      lua.pushReference(lua.main, known);
+      return undefined;
+    }
+    if (!lua.load(lua.main, source, '@user_script')) return this.#compileError(room);
+    if (compiled.size >= compiledMax) this.#forget(room);
+    lua.api.lua_pushvalue(lua.main, -1);
+    compiled.set(sha, lua.reference(lua.main));
+    return undefined;
+  }
+
+  /** The same of a function of a library. */
+  #pushFunction(room: Room, library: Script, name: string): ErrorReply | undefined {
+    const { lua, compiled } = room;
+    const place = `${library.sha} ${name}`;
+    const problem = compiled.has(place) ? undefined : this.#loadLibrary(room, library);
+    const known = compiled.get(place);
+    if (known === undefined) return problem ?? new ErrorReply('ERR', 'Function not found');
+    lua.pushReference(lua.main, known);
+    return undefined;
+  }
+
+  #forget({ lua, compiled }: Room): void {
+    for (const reference of compiled.values()) lua.unreference(reference);
+    compiled.clear();
+  }
+
+  #pushList({ lua }: Room, items: readonly (Uint8Array | ByteString)[]): void {
+    const { api, main: L } = lua;
+    api.lua_createtable(L, items.length, 0);
+    for (let at = 0; at < items.length; at++) {
+      const item = items[at]!;
+      if (typeof item === 'string') lua.pushText(L, item);
+      else lua.pushBytes(L, item);
+      api.lua_rawseti(L, -2, at + 1);
+    }
+  }
+
+  /** The reply for an error that the script did not catch: it is on top of the stack. */
+  #errorOf({ lua }: Room, name: string): ErrorReply {
+    const { api, main: L } = lua;
+    let line: ByteString;
+    if (api.lua_type(L, -1) === TABLE) {
+      api.lua_getfield(L, -1, lua.name('err'));
+      line = api.lua_type(L, -1) === STRING ? lua.textAt(L, -1) : 'ERR unknown error';
+    } else {
+      line = `ERR ${lua.describe(L, -1)}`;
+    }
+    return errorOfLine(`${line} script: ${name}${this.#place}`);
+  }
+}

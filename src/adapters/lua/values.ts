@@ -1,0 +1,271 @@
+/**
+ * Replies in Lua: what `redis.call` gives to a script, and what a script answers, by the rules of Redis
+ * (https://redis.io/docs/latest/develop/interact/programmability/lua-api/#data-type-conversion).
+ */
+
+import { assert } from '../../base/assert.ts';
+import { type ByteString, byteString, bytesOf, utf8Bytes, utf8Text } from '../../base/bytes.ts';
+import { fitsInteger64, formatDouble } from '../../resp/number.ts';
+import {
+  DoubleReply,
+  ErrorReply,
+  MapReply,
+  OK,
+  type RespValue,
+  SetReply,
+  SimpleString,
+  VerbatimReply,
+} from '../../resp/value.ts';
+import { BOOLEAN, NUMBER, STRING, TABLE } from './exports.ts';
+import { LuaError, type LuaState } from './state.ts';
+
+/** What Redis' conversion in C makes of a number that does not fit. */
+const integerLeast = -(2n ** 63n);
+
+/** Tables in a reply may be so deep in each other. */
+const depthMax = 200;
+
+/** A text up to its first zero byte, where C takes it to end. */
+export function ofC(text: string): string {
+  const end = text.indexOf('\0');
+  return end < 0 ? text : text.slice(0, end);
+}
+
+/** An error as it is sent, in one line. */
+export function errorOfLine(line: ByteString): ErrorReply {
+  return ErrorReply.ofLine(ofC(line));
+}
+
+export class LuaValues {
+  readonly #lua: LuaState;
+  /** The version of the protocol that the script has chosen: `redis.setresp`. */
+  protocol: 2 | 3 = 2;
+
+  constructor(lua: LuaState) {
+    this.#lua = lua;
+  }
+
+  /** Pushes a reply. An error becomes a table with `err`. */
+  push(L: number, value: RespValue): void {
+    const { api } = this.#lua;
+    if (value === null) this.#pushNull(L);
+    else if (typeof value === 'number') api.lua_pushnumber(L, value);
+    else if (typeof value === 'bigint') api.lua_pushnumber(L, Number(value));
+    else if (typeof value === 'string') this.#lua.pushBytes(L, utf8Bytes(value));
+    else if (typeof value === 'boolean') {
+      if (this.protocol === 3) api.lua_pushboolean(L, value ? 1 : 0);
+      else api.lua_pushnumber(L, value ? 1 : 0);
+    } else if (value instanceof Uint8Array) this.#lua.pushBytes(L, value);
+    else if (isList(value)) this.#pushList(L, value);
+    else this.#pushObject(L, value);
+  }
+
+  #pushNull(L: number): void {
+    if (this.protocol === 3) this.#lua.api.lua_pushnil(L);
+    else this.#lua.api.lua_pushboolean(L, 0);
+  }
+
+  #pushList(L: number, items: readonly RespValue[]): void {
+    const { api } = this.#lua;
+    this.#lua.reserve(L, 4);
+    api.lua_createtable(L, items.length, 0);
+    for (const [index, item] of items.entries()) {
+      this.push(L, item);
+      api.lua_rawseti(L, -2, index + 1);
+    }
+  }
+
+  #pushObject(
+    L: number,
+    value: Exclude<RespValue, null | number | bigint | boolean | string | Uint8Array | readonly RespValue[]>,
+  ): void {
+    const isNew = this.protocol === 3;
+    switch (value.kind) {
+      case 'simple':
+        this.#pushField(L, 'ok', () => {
+          if (value === OK) this.#lua.pushText(L, 'OK');
+          else this.push(L, value.text);
+        });
+        return;
+      case 'error':
+        this.#pushField(L, 'err', () => this.#lua.pushText(L, value.line));
+        return;
+      case 'double':
+        if (isNew) this.#pushField(L, 'double', () => this.#lua.api.lua_pushnumber(L, value.value));
+        else this.push(L, formatDouble(value.value));
+        return;
+      case 'map':
+        if (isNew) this.#pushField(L, 'map', () => this.#pushPairs(L, value.pairs));
+        else this.#pushList(L, value.pairs.flat());
+        return;
+      case 'set':
+        if (isNew)
+          this.#pushField(L, 'set', () =>
+            this.#pushPairs(
+              L,
+              value.items.map((item) => [item, true]),
+            ),
+          );
+        else this.#pushList(L, value.items);
+        return;
+      case 'push':
+        this.#pushList(L, value.items);
+        return;
+      case 'verbatim':
+        if (!isNew) this.push(L, value.bytes);
+        else {
+          const fields: [RespValue, RespValue][] = [
+            ['format', value.format],
+            ['string', value.bytes],
+          ];
+          this.#pushField(L, 'verbatim_string', () => this.#pushPairs(L, fields));
+        }
+        return;
+      case 'null-array':
+        this.#pushNull(L);
+        return;
+      default:
+        assert(false, 'a command of a script has one reply, which does not lie in a row');
+    }
+  }
+
+  /** Pushes a table with one field, whose value `push` pushes. */
+  #pushField(L: number, name: string, push: () => void): void {
+    const { api } = this.#lua;
+    this.#lua.reserve(L, 4);
+    api.lua_createtable(L, 0, 1);
+    push();
+    api.lua_setfield(L, -2, this.#lua.name(name));
+  }
+
+  #pushPairs(L: number, pairs: readonly (readonly [RespValue, RespValue])[]): void {
+    const { api } = this.#lua;
+    this.#lua.reserve(L, 5);
+    api.lua_createtable(L, 0, pairs.length);
+    for (const [key, value] of pairs) {
+      this.push(L, key);
+      this.push(L, value);
+      api.lua_rawset(L, -3);
+    }
+  }
+
+  /** The value on top of the stack as a reply; it is taken off. @throws LuaError if it is nested too deeply */
+  take(L: number, depth = 0): RespValue {
+    const { api, machine } = this.#lua;
+    machine.spend(1);
+    if (depth > depthMax || api.lua_checkstack(L, 5) === 0)
+      throw new LuaError('reached lua stack limit', false);
+    const type = api.lua_type(L, -1);
+    let value: RespValue = null;
+    if (type === STRING) value = this.#lua.bytesAt(L, -1);
+    else if (type === NUMBER) value = integerOf(api.lua_tonumber(L, -1));
+    else if (type === BOOLEAN) {
+      const isTrue = api.lua_toboolean(L, -1) !== 0;
+      value = this.protocol === 3 ? isTrue : isTrue ? 1 : null;
+    } else if (type === TABLE) value = this.#takeTable(L, depth + 1);
+    this.#lua.pop(L);
+    return value;
+  }
+
+  #takeTable(L: number, depth: number): RespValue {
+    const { api } = this.#lua;
+    const error = this.#field(L, 'err', STRING);
+    if (error !== undefined) return errorOfLine(byteString(error));
+    const status = this.#field(L, 'ok', STRING);
+    if (status !== undefined) return isOk(status) ? OK : new SimpleString(bytesOf(ofC(byteString(status))));
+    this.#pushRaw(L, 'double');
+    const isDouble = api.lua_type(L, -1) === NUMBER;
+    const double = api.lua_tonumber(L, -1);
+    this.#lua.pop(L);
+    if (isDouble) return new DoubleReply(double);
+    return this.#takePairs(L, depth) ?? this.#takeLong(L) ?? this.#takeList(L, depth);
+  }
+
+  #pushRaw(L: number, name: string): void {
+    this.#lua.pushText(L, name);
+    this.#lua.api.lua_rawget(L, -2);
+  }
+
+  #field(L: number, name: string, type: number): Uint8Array | undefined {
+    this.#pushRaw(L, name);
+    const isThere = this.#lua.api.lua_type(L, -1) === type;
+    const value = isThere ? this.#lua.bytesAt(L, -1) : undefined;
+    this.#lua.pop(L);
+    return value;
+  }
+
+  /** `map` and `set`. */
+  #takePairs(L: number, depth: number): RespValue | undefined {
+    const { api } = this.#lua;
+    for (const name of ['map', 'set']) {
+      this.#pushRaw(L, name);
+      if (api.lua_type(L, -1) === TABLE) {
+        const pairs: [RespValue, RespValue][] = [];
+        api.lua_pushnil(L);
+        while (api.lua_next(L, -2) !== 0) {
+          const value = name === 'map' ? this.take(L, depth) : null;
+          if (name === 'set') this.#lua.pop(L);
+          // The key stays, so that the next one is found.
+          api.lua_pushvalue(L, -1);
+          pairs.push([this.take(L, depth), value]);
+        }
+        this.#lua.pop(L);
+        return name === 'map' ? new MapReply(pairs) : new SetReply(pairs.map(([key]) => key));
+      }
+      this.#lua.pop(L);
+    }
+    return undefined;
+  }
+
+  /** `big_number` and `verbatim_string`. */
+  #takeLong(L: number): RespValue | undefined {
+    const digits = this.#field(L, 'big_number', STRING);
+    if (digits !== undefined) {
+      const text = utf8Text(digits);
+      const value = /^[+-]?\d+$/.test(text) ? BigInt(text) : 0n;
+      return fitsInteger64(value) ? text : value;
+    }
+    this.#pushRaw(L, 'verbatim_string');
+    let reply: RespValue | undefined;
+    if (this.#lua.api.lua_type(L, -1) === TABLE) {
+      const text = this.#field(L, 'string', STRING);
+      const format = this.#field(L, 'format', STRING);
+      if (text !== undefined && format !== undefined) {
+        reply = new VerbatimReply(text, utf8Text(format).padEnd(3).slice(0, 3));
+      }
+    }
+    this.#lua.pop(L);
+    return reply;
+  }
+
+  /** Items from 1 up to the first that is nil. */
+  #takeList(L: number, depth: number): readonly RespValue[] {
+    const { api } = this.#lua;
+    const items: RespValue[] = [];
+    for (;;) {
+      api.lua_rawgeti(L, -1, items.length + 1);
+      if (api.lua_type(L, -1) === 0) break;
+      items.push(this.take(L, depth));
+    }
+    this.#lua.pop(L);
+    return items;
+  }
+}
+
+/** The status of most commands, which needs not be made anew. */
+function isOk(status: Uint8Array): boolean {
+  return status.length === 2 && status[0] === 0x4f && status[1] === 0x4b;
+}
+
+function isList(value: object): value is readonly RespValue[] {
+  return Array.isArray(value);
+}
+
+function integerOf(value: number): number | bigint {
+  const whole = Math.trunc(value);
+  // Not -0, which is sent as 0.
+  if (Number.isSafeInteger(whole)) return whole + 0;
+  if (!Number.isFinite(whole)) return integerLeast;
+  const exact = BigInt(whole);
+  return fitsInteger64(exact) ? exact : integerLeast;
+}

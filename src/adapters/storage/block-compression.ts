@@ -1,0 +1,164 @@
+/**
+ * Compression of blocks for the storage engine: Zstandard where Node.js has it (from 22.15 on), else Deflate. The first byte of what is
+ * packed tells which.
+ *
+ * `zstdCompressSync` and `zstdDecompressSync` make a stream for each block, which takes several times as long as to pack or unpack it. So
+ * one stream packs all of them and one unpacks them, by what it drives itself. That is not documented: a sample shows whether it is as we
+ * know it, and if not, there is the usual way.
+ */
+
+import * as zlib from 'node:zlib';
+import { CodedError } from '../../base/errors.ts';
+import type { Compression } from '../../engine/value-file.ts';
+
+const zstandard = 1;
+const deflate = 2;
+
+// The types say that it is always there.
+const hasZstandard = typeof (zlib as Partial<typeof zlib>).zstdCompressSync === 'function';
+const zstandardParams = { [zlib.constants.ZSTD_c_compressionLevel]: 1 };
+/** The result is made in pieces of `chunkSize`, and then put together. With room to spare it is one piece, for half the CPU. */
+const spareBytes = 512;
+
+/** Memory for a packed block of usual size is used again. */
+const packedMemory = new Uint8Array(32 * 1024);
+
+/** What a stream of `node:zlib` has to work with. */
+interface ZlibStream {
+  readonly _handle: {
+    onerror: (message: string) => void;
+    readonly writeSync: (
+      flush: number,
+      from: Uint8Array,
+      fromAt: number,
+      fromLength: number,
+      into: Uint8Array,
+      intoAt: number,
+      intoLength: number,
+    ) => void;
+  };
+  /** After a call: bytes left in `into`, and those that were not read. */
+  readonly _writeState: Uint32Array;
+}
+
+/**
+ * Packs or unpacks what is in `from` behind `start` to `into`, from `at` on. There must be room to spare, so that it shows that it is all.
+ * @returns the bytes it takes there. @throws after which the stream is of no more use
+ */
+type Convert = (from: Uint8Array, start: number, into: Uint8Array, at: number, room: number) => number;
+
+function convertWith({ _handle: handle, _writeState: left }: ZlibStream): Convert {
+  let failure: string | undefined;
+  handle.onerror = (message) => {
+    failure = message;
+  };
+  return (from, start, into, at, room) => {
+    handle.writeSync(zlib.constants.ZSTD_e_end, from, start, from.length - start, into, at, room);
+    if (failure !== undefined || left[0] === 0 || left[1] !== 0) {
+      throw new Error(failure ?? 'the block has another length');
+    }
+    return room - left[0]!;
+  };
+}
+
+/** A stream for all blocks, and a new one after an error. */
+class Reused {
+  readonly #make: () => ZlibStream;
+  readonly #isSound: (convert: Convert) => boolean;
+  #isKnown: boolean | undefined;
+  #convert: Convert | undefined;
+
+  /** @param isSound tries it with a sample */
+  constructor(make: () => unknown, isSound: (convert: Convert) => boolean) {
+    this.#make = make as () => ZlibStream;
+    this.#isSound = isSound;
+  }
+
+  /** False if streams are not as we know them. */
+  get isKnown(): boolean {
+    if (this.#isKnown === undefined) {
+      try {
+        const convert = convertWith(this.#make());
+        // Twice, for one stream is to do many.
+        this.#isKnown = this.#isSound(convert) && this.#isSound(convert);
+      } catch {
+        this.#isKnown = false;
+      }
+    }
+    return this.#isKnown;
+  }
+
+  run(...block: Parameters<Convert>): number {
+    this.#convert ??= convertWith(this.#make());
+    try {
+      return this.#convert(...block);
+    } catch (error) {
+      this.#convert = undefined;
+      throw error;
+    }
+  }
+}
+
+function packAsDocumented(bytes: Uint8Array): Uint8Array {
+  const chunkSize = bytes.length + spareBytes;
+  const packed = hasZstandard
+    ? zlib.zstdCompressSync(bytes, { params: zstandardParams, chunkSize })
+    : zlib.deflateRawSync(bytes, { level: 1, chunkSize });
+  const marked = new Uint8Array(packed.length + 1);
+  marked[0] = hasZstandard ? zstandard : deflate;
+  marked.set(packed, 1);
+  return marked;
+}
+
+function unpackAsDocumented(packed: Uint8Array, length: number, into: Uint8Array): Uint8Array {
+  const options = { maxOutputLength: length, chunkSize: length + spareBytes };
+  const body = packed.subarray(1);
+  const block =
+    packed[0] === zstandard ? zlib.zstdDecompressSync(body, options) : zlib.inflateRawSync(body, options);
+  into.set(block);
+  return into.subarray(0, block.length);
+}
+
+const sample = Uint8Array.from({ length: 1000 }, (_, i) => (i * i) >>> 7);
+
+/** @param makePacker makes a stream of `node:zlib` that packs Zstandard, `makeUnpacker` one that unpacks it */
+export function blockCompressionWith(makePacker: () => unknown, makeUnpacker: () => unknown): Compression {
+  const packer = new Reused(makePacker, (convert) => {
+    const into = new Uint8Array(sample.length + spareBytes);
+    const packed = into.subarray(0, convert(sample, 0, into, 0, into.length));
+    return zlib.zstdDecompressSync(packed).equals(sample);
+  });
+  const unpacker = new Reused(makeUnpacker, (convert) => {
+    const into = new Uint8Array(sample.length + 1);
+    const length = convert(packAsDocumented(sample), 1, into, 0, into.length);
+    return length === sample.length && sample.every((byte, i) => byte === into[i]);
+  });
+  return {
+    pack(bytes) {
+      if (!hasZstandard || !packer.isKnown) return packAsDocumented(bytes);
+      // What cannot be packed takes 1/256 more, and a few bytes.
+      const room = bytes.length + (bytes.length >>> 8) + spareBytes;
+      const into = room < packedMemory.length ? packedMemory : new Uint8Array(room + 1);
+      into[0] = zstandard;
+      return into.slice(0, 1 + packer.run(bytes, 0, into, 1, room));
+    },
+    unpack(packed, length, into) {
+      if (packed[0] !== zstandard) return unpackAsDocumented(packed, length, into);
+      if (!hasZstandard) {
+        const advice = 'start this node with Node.js 22.15 or later, as before';
+        throw new CodedError(
+          'unsupported',
+          'none',
+          `values are packed with Zstandard, which this Node.js lacks: ${advice}`,
+        );
+      }
+      if (!unpacker.isKnown) return unpackAsDocumented(packed, length, into);
+      return into.subarray(0, unpacker.run(packed, 1, into, 0, length + 1));
+    },
+  };
+}
+
+export const blockCompression: Compression = blockCompressionWith(
+  () => zlib.createZstdCompress({ params: zstandardParams, chunkSize: 64 }),
+  () => zlib.createZstdDecompress({ chunkSize: 64 }),
+);

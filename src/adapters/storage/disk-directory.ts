@@ -1,0 +1,227 @@
+/**
+ * The disk port on a directory of the file system.
+ *
+ * A write that ends in the memory of the system takes 3 µs when it is made from the event loop, and costs ten times the CPU
+ * when a thread of the pool makes it; there it also waits behind every sync. So writes are made at once, and only syncs go
+ * to the pool. But a system with too much unwritten data holds back whoever writes: after a write that took long, writes go
+ * to the pool too for a while, where they hold up nobody else.
+ */
+
+import {
+  close,
+  closeSync,
+  fdatasync,
+  fstatSync,
+  fsync,
+  ftruncateSync,
+  open,
+  openSync,
+  readdirSync,
+  readSync,
+  unlink,
+  write,
+  writeSync,
+} from 'node:fs';
+import { join } from 'node:path';
+import { assert } from '../../base/assert.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { Disk, DiskDone, DiskFile } from '../../ports/disk.ts';
+import { PRIVATE_FILE } from './private-files.ts';
+
+/** A write that takes longer was held back by the system; one to memory takes a few microseconds. */
+const slowMsDefault = 20;
+/** How long writes then go to the pool. */
+const calmMs = 1000;
+
+/** What systems say of directories that cannot be synced: Windows, some network drives. */
+const notSynced: readonly (string | undefined)[] = ['EPERM', 'EISDIR', 'EINVAL', 'ENOTSUP'];
+
+export class DirectoryDisk implements Disk {
+  readonly #directory: string;
+  readonly #slowMs: number;
+
+  /**
+   * @param directory must be there, and belong to this process alone
+   * @param slowMs after a write that took longer, writes go to the pool for a second
+   */
+  constructor(directory: string, slowMs: number = slowMsDefault) {
+    this.#directory = directory;
+    this.#slowMs = slowMs;
+  }
+
+  list(): string[] {
+    return this.#try('list files', '', () =>
+      readdirSync(this.#directory, { withFileTypes: true })
+        .filter((entry) => entry.isFile())
+        .map((entry) => entry.name)
+        .sort(),
+    );
+  }
+
+  open(name: string): DiskFile {
+    return this.#file(name, 'r+');
+  }
+
+  create(name: string): DiskFile {
+    return this.#file(name, 'wx+');
+  }
+
+  remove(name: string, done: DiskDone): void {
+    const path = join(this.#directory, name);
+    unlink(path, (error) => done(error ? diskError('remove', path, error) : undefined));
+  }
+
+  syncNames(done: DiskDone): void {
+    const path = this.#directory;
+    const end = (error: NodeJS.ErrnoException | null): void =>
+      done(error && !notSynced.includes(error.code) ? diskError('sync', path, error) : undefined);
+    open(path, 'r', (openError, descriptor) => {
+      if (openError) end(openError);
+      else fsync(descriptor, (error) => close(descriptor, () => end(error)));
+    });
+  }
+
+  #file(name: string, flags: string): DiskFile {
+    const path = join(this.#directory, name);
+    return this.#try(
+      'open',
+      name,
+      () => new DirectoryFile(path, openSync(path, flags, PRIVATE_FILE), this.#slowMs),
+    );
+  }
+
+  #try<T>(what: string, name: string, run: () => T): T {
+    try {
+      return run();
+    } catch (error) {
+      throw diskError(what, join(this.#directory, name), error);
+    }
+  }
+}
+
+class DirectoryFile implements DiskFile {
+  readonly #path: string;
+  readonly #descriptor: number;
+  readonly #slowMs: number;
+  #size: number;
+  /** Operations the pool has not finished: the descriptor must live as long, or it could be another file's by then. */
+  #underWay = 0;
+  #closed = false;
+  /** Until this time writes go to the pool. */
+  #slowUntil = 0;
+
+  constructor(path: string, descriptor: number, slowMs: number) {
+    this.#path = path;
+    this.#descriptor = descriptor;
+    this.#slowMs = slowMs;
+    this.#size = fstatSync(descriptor).size;
+  }
+
+  get size(): number {
+    return this.#size;
+  }
+
+  read(at: number, into: Uint8Array): number {
+    assert(!this.#closed, 'a closed file is not read');
+    let count = 0;
+    try {
+      while (count < into.length) {
+        const got = readSync(this.#descriptor, into, count, into.length - count, at + count);
+        if (got === 0) break;
+        count += got;
+      }
+    } catch (error) {
+      throw diskError('read', this.#path, error);
+    }
+    return count;
+  }
+
+  write(at: number, bytes: Uint8Array, done: DiskDone): void {
+    assert(!this.#closed, 'a closed file is not written');
+    const began = performance.now();
+    if (began < this.#slowUntil) {
+      this.#underWay++;
+      this.#writeInPool(at, bytes, 0, (error) => {
+        this.#finished();
+        done(error);
+      });
+      return;
+    }
+    let failure: CodedError | undefined;
+    try {
+      let count = 0;
+      while (count < bytes.length) {
+        count += writeSync(this.#descriptor, bytes, count, bytes.length - count, at + count);
+        this.#size = Math.max(this.#size, at + count);
+      }
+    } catch (error) {
+      failure = diskError('write', this.#path, error);
+    }
+    const ended = performance.now();
+    if (ended - began > this.#slowMs) this.#slowUntil = ended + calmMs;
+    done(failure);
+  }
+
+  truncate(size: number): void {
+    assert(!this.#closed, 'a closed file is not cut');
+    if (size >= this.#size) return;
+    try {
+      ftruncateSync(this.#descriptor, size);
+      this.#size = size;
+    } catch (error) {
+      throw diskError('cut', this.#path, error);
+    }
+  }
+
+  sync(done: DiskDone): void {
+    assert(!this.#closed, 'a closed file is not synced');
+    this.#underWay++;
+    fdatasync(this.#descriptor, (error) => {
+      this.#finished();
+      done(error ? diskError('sync', this.#path, error) : undefined);
+    });
+  }
+
+  close(): void {
+    assert(!this.#closed, 'a file is closed once');
+    this.#closed = true;
+    if (this.#underWay === 0) closeSync(this.#descriptor);
+  }
+
+  #writeInPool(at: number, bytes: Uint8Array, from: number, done: DiskDone): void {
+    write(this.#descriptor, bytes, from, bytes.length - from, at + from, (error, count) => {
+      if (error) {
+        done(diskError('write', this.#path, error));
+        return;
+      }
+      this.#size = Math.max(this.#size, at + from + count);
+      if (from + count < bytes.length) this.#writeInPool(at, bytes, from + count, done);
+      else done();
+    });
+  }
+
+  #finished(): void {
+    this.#underWay--;
+    if (this.#closed && this.#underWay === 0) closeSync(this.#descriptor);
+  }
+}
+
+/** What an error of the system means, for who uses the disk. */
+function diskError(what: string, path: string, error: unknown): CodedError {
+  const { code, message } = error as NodeJS.ErrnoException;
+  if (code === 'ENOSPC' || code === 'EDQUOT') {
+    return new CodedError('storage-full', 'unknown', `no space left to ${what} ${path}; free some space`);
+  }
+  if (code === 'EIO' && what === 'read') {
+    return new CodedError(
+      'corrupt',
+      'none',
+      `the disk cannot give back a part of ${path} (${message}); the disk may be failing`,
+    );
+  }
+  return new CodedError(
+    'storage-failed',
+    'unknown',
+    `could not ${what} ${path} (${message}); check the disk and its permissions`,
+  );
+}

@@ -1,0 +1,17 @@
+/** What the storage engine and its worker are given of the machine: the same on either thread. */
+
+import type { LocalWorkerOptions } from '../../engine/worker.ts';
+import { blockCompression } from './block-compression.ts';
+import { isKey } from './counted-rows.ts';
+import { DirectoryDisk } from './disk-directory.ts';
+
+/** @param directory of the engine's files */
+export function engineParts(directory: string): LocalWorkerOptions {
+  return {
+    disk: new DirectoryDisk(directory),
+    compression: blockCompression,
+    isCounted: isKey,
+    later: (run) => void setImmediate(run),
+    clock: () => performance.now(),
+  };
+}

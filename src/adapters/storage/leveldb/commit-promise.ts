@@ -1,0 +1,32 @@
+/**
+ * The file `durable-sequence` of earlier releases: the number of the last commit of which the LevelDB database beside it was
+ * known to be durable, in two places 4 KiB apart.
+ */
+
+import { readFileSync } from 'node:fs';
+import { readU32, readU48 } from '../../../base/bytes.ts';
+import { crc32Short } from '../../../base/crc32.ts';
+
+const magic = 0x4453_5131; // 'DSQ1'
+const recordBytes = 16;
+const crcOffset = 12;
+const placeDistance = 4096;
+
+/** @returns `absent`, `unreadable`, or the number */
+export function readPromise(path: string): 'absent' | 'unreadable' | number {
+  let bytes: Uint8Array;
+  try {
+    bytes = readFileSync(path);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
+    return 'absent';
+  }
+  const found = [0, placeDistance].flatMap((at) => {
+    const record = bytes.subarray(at, at + recordBytes);
+    const isWhole = record.length === recordBytes && readU32(record, 0) === magic;
+    return isWhole && readU32(record, crcOffset) === crc32Short(record, 0, crcOffset, 0)
+      ? [readU48(record, 4)]
+      : [];
+  });
+  return found.length === 0 ? 'unreadable' : Math.max(...found);
+}

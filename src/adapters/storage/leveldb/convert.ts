@@ -1,0 +1,159 @@
+/**
+ * Converts the database of an earlier release: its rows are copied to a new store, and its files stay as they are.
+ *
+ * The copy grows in a folder that names the last commit it is made of. So one that was cut off is carried on, and one that
+ * the earlier release has written past is begun anew. It gets its place when it is whole.
+ */
+
+import { existsSync, readdirSync, renameSync, rmSync, statfsSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { CodedError } from '../../../base/errors.ts';
+import type { IsCounted } from '../../../engine/flush.ts';
+import type { Job } from '../../../engine/job.ts';
+import { load } from '../../../engine/load.ts';
+import type { Log } from '../../../ports/log.ts';
+import type { Random } from '../../../ports/random.ts';
+import { blockCompression } from '../block-compression.ts';
+import { DirectoryDisk } from '../disk-directory.ts';
+import { storeDirectory } from '../disk-storage.ts';
+import { syncPath } from '../durable-file.ts';
+import { writeLoss } from '../loss-marker.ts';
+import { makePrivateDirectory } from '../private-files.ts';
+import { LEVELDB_FILES, type LevelDbReader, levelDbDirectory } from './database.ts';
+
+export interface ConvertOptions {
+  readonly dataDir: string;
+  readonly database: LevelDbReader;
+  readonly random: Random;
+  readonly log: Log;
+  readonly isCounted: IsCounted;
+  /** Goes on without what cannot be read, and notes the loss. */
+  readonly mayLack: boolean;
+}
+
+const draftBeginning = 'store-of-commit-';
+const pieceBytes = 32 * 1024 * 1024;
+/** Between two words of how far it is, milliseconds. */
+const tellEveryMs = 5000;
+/** How long it works at a time before signals and timers have their turn, milliseconds. */
+const stretchMs = 20;
+
+/**
+ * @throws CodedError `storage-full` if there is no space for a copy: then nothing is left of it; `corrupt` if something
+ * cannot be read and `mayLack` is not set
+ */
+export async function convert(options: ConvertOptions): Promise<void> {
+  const { dataDir, database, random, log, isCounted, mayLack } = options;
+  const rows = levelDbDirectory(dataDir);
+  const draftName = `${draftBeginning}${database.commit}`;
+  const draft = join(dataDir, draftName);
+  for (const name of readdirSync(dataDir)) {
+    if (name.startsWith(draftBeginning) && name !== draftName)
+      rmSync(join(dataDir, name), { recursive: true });
+  }
+  const bytes = bytesOf(rows);
+  const bytesFree = (): number => {
+    const { bavail, bsize } = statfsSync(dataDir);
+    return bavail * bsize;
+  };
+  const isBegun = existsSync(draft);
+  makePrivateDirectory(draft);
+  if (bytesFree() + bytesOf(draft) < bytes) throw noSpace(rows, bytes, draft);
+  const began = performance.now();
+  let toldAt = began;
+  let shown = 0;
+  const kept = `the files of the earlier release stay in ${rows} and ${LEVELDB_FILES[0]}`;
+  log.write('info', 'storage-conversion-began', {
+    megabytes: megabytes(bytes),
+    meaning: `this release keeps rows in another form; ${kept}`,
+  });
+  const job = load({
+    disk: new DirectoryDisk(draft),
+    random,
+    compression: blockCompression,
+    isCounted,
+    pieceBytes,
+    read: (from, done) => {
+      database.read(from).then(
+        (entries) => done(undefined, entries),
+        (error: unknown) => done(error as CodedError, []),
+      );
+    },
+    onPiece: (last) => {
+      if (performance.now() - toldAt < tellEveryMs) return;
+      toldAt = performance.now();
+      database.bytesBelow(last).then(
+        (below) => {
+          shown = Math.max(shown, Math.min(99, Math.floor((100 * below) / Math.max(1, bytes))));
+          log.write('info', 'storage-conversion', { percent: shown });
+        },
+        () => {},
+      );
+    },
+  });
+  try {
+    await finished(job);
+  } catch (error) {
+    if (!(error instanceof CodedError) || error.code !== 'storage-full') throw error;
+    throw noSpace(rows, bytes, draft);
+  }
+  if (isBegun) await database.check();
+  if (database.damage !== undefined && !mayLack) {
+    // The database is set aside or accepted as it is: either way this copy is not the one that will count.
+    rmSync(draft, { recursive: true });
+    throw new CodedError('corrupt', 'none', database.damage);
+  }
+  const loss = database.loss ?? database.damage;
+  if (loss !== undefined) writeLoss(dataDir, { isCertain: true, words: loss });
+  renameSync(draft, storeDirectory(dataDir));
+  syncPath(dataDir);
+  log.write('info', 'storage-converted', {
+    seconds: Math.round((performance.now() - began) / 1000),
+    megabytes: megabytes(bytesOf(storeDirectory(dataDir))),
+    meaning:
+      `${kept}: delete them when you are sure that you will not go back; a node that goes back to the earlier ` +
+      'release has only what was written up to now, and what other replicas bring it',
+  });
+}
+
+function noSpace(rows: string, bytes: number, draft: string): CodedError {
+  rmSync(draft, { recursive: true, force: true });
+  return new CodedError(
+    'storage-full',
+    'none',
+    `this release keeps rows in another form, and there is no space for a copy of ${rows} (about ${megabytes(bytes)} MB); ` +
+      'nothing was changed: free some space and start again; or, if other nodes hold these rows too, delete that folder and ' +
+      `${LEVELDB_FILES[0]} beside it, and they fill this node again`,
+  );
+}
+
+function megabytes(bytes: number): number {
+  return Math.ceil(bytes / 1e6);
+}
+
+function bytesOf(directory: string): number {
+  if (!existsSync(directory)) return 0;
+  return readdirSync(directory).reduce((sum, name) => sum + statSync(join(directory, name)).size, 0);
+}
+
+/** Does a job to its end. @throws its error */
+async function finished(job: Job): Promise<void> {
+  let failure: unknown;
+  let until = performance.now() + stretchMs;
+  for (;;) {
+    const { done, value } = failure === undefined ? job.next() : job.throw(failure);
+    failure = undefined;
+    if (done === true) return;
+    if (typeof value === 'function') {
+      await new Promise<void>((resolve) =>
+        value((error) => {
+          failure = error;
+          resolve();
+        }),
+      );
+    } else if (performance.now() > until) {
+      await new Promise((resolve) => setImmediate(resolve));
+      until = performance.now() + stretchMs;
+    }
+  }
+}

@@ -1,0 +1,199 @@
+/**
+ * Reads the database of earlier releases, which kept their rows in LevelDB: the folder `rows` of a data directory.
+ *
+ * LevelDB is silent about what it lost. So before it replays its log (and deletes it), the log is read for holes; then the
+ * last commit is held against the one that was promised. And it skips blocks that it cannot read, and tells so only at the end.
+ */
+
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import type { ClassicLevel, Iterator } from 'classic-level';
+import { type ByteString, byteString, readU48 } from '../../../base/bytes.ts';
+import { CodedError } from '../../../base/errors.ts';
+import type { StorageEntry } from '../../../ports/storage.ts';
+import { readPromise } from './commit-promise.ts';
+import { scanLogs } from './log-scan.ts';
+
+type Database = ClassicLevel<Uint8Array, Uint8Array>;
+type Rows = Iterator<Database, Uint8Array, Uint8Array>;
+
+/** Where each commit wrote its number. */
+const commitKey: ByteString = '\xff\x00commit';
+const pageBytes = 1024 * 1024;
+
+/** Where LevelDB had its files. */
+export function levelDbDirectory(dataDir: string): string {
+  return join(dataDir, 'rows');
+}
+
+/** Other files of it in a data directory. */
+export const LEVELDB_FILES: readonly string[] = ['durable-sequence', 'trial'];
+
+function promisePath(dataDir: string): string {
+  return join(dataDir, 'durable-sequence');
+}
+
+export function hasLevelDb(dataDir: string): boolean {
+  return existsSync(levelDbDirectory(dataDir)) || existsSync(promisePath(dataDir));
+}
+
+export class LevelDbReader {
+  readonly #database: Database;
+  /** Number of the last commit. */
+  readonly commit: number;
+  /** Which commits are missing, in words. */
+  readonly loss: string | undefined;
+  /** What could not be read, in words. */
+  damage: string | undefined;
+  #iterator: Rows | undefined;
+  /** Where the iterator stands. */
+  #next: ByteString = '';
+  #pageEntries = 1000;
+
+  private constructor(database: Database, commit: number, loss: string | undefined) {
+    this.#database = database;
+    this.commit = commit;
+    this.loss = loss;
+  }
+
+  /** @throws CodedError `corrupt`, `unsupported`, `storage-failed`, `storage-full` */
+  static async open(dataDir: string): Promise<LevelDbReader> {
+    const directory = levelDbDirectory(dataDir);
+    const names = existsSync(directory) ? readdirSync(directory) : [];
+    // LevelDB would take it for a new database, and delete the tables.
+    if (!names.includes('CURRENT') && names.some((name) => name.endsWith('.ldb')))
+      throw damaged(directory, 'its file CURRENT is missing');
+    const { hole } = await scanLogs(directory);
+    const { ClassicLevel } = await loadLibrary(directory);
+    const database: Database = new ClassicLevel(directory, {
+      keyEncoding: 'buffer',
+      valueEncoding: 'buffer',
+    });
+    try {
+      await database.open();
+      const value = database.getSync(byteText(commitKey));
+      const commit = value === undefined || value.length < 6 ? 0 : readU48(value, 0);
+      const loss =
+        hole === undefined ? missing(commit, promisePath(dataDir)) : `the commit log has a hole: ${hole}`;
+      return new LevelDbReader(database, commit, loss);
+    } catch (error) {
+      await database.close().catch(() => {});
+      throw coded(directory, error);
+    }
+  }
+
+  /** @throws CodedError */
+  get(key: ByteString): Uint8Array | undefined {
+    try {
+      return this.#database.getSync(byteText(key));
+    } catch (error) {
+      throw coded(this.#database.location, error);
+    }
+  }
+
+  /**
+   * The next rows from a key on, in order; none at the end. What cannot be read is left out, and `damage` tells so at the end.
+   * @throws CodedError
+   */
+  async read(from: ByteString): Promise<StorageEntry[]> {
+    if (this.#next !== from || this.#iterator === undefined) await this.#readFrom(from);
+    const page = await this.#page();
+    const rows = page.map(([key, value]) => ({ key: byteString(key), value }));
+    const last = rows.at(-1);
+    if (last === undefined) return rows;
+    this.#next = `${last.key}\x00`;
+    const shown = rows.filter(({ key }) => key !== commitKey);
+    return shown.length > 0 ? shown : this.read(this.#next);
+  }
+
+  async #readFrom(from: ByteString): Promise<void> {
+    await this.#iterator?.close();
+    this.#iterator = this.#database.iterator({ gte: byteText(from), highWaterMarkBytes: pageBytes });
+    this.#next = from;
+  }
+
+  /** LevelDB keeps the error of a block that it skips to the end, where it comes instead of the last page. */
+  async #page(): Promise<[Uint8Array, Uint8Array][]> {
+    try {
+      return await this.#iterator!.nextv(this.#pageEntries);
+    } catch (error) {
+      const failure = coded(this.#database.location, error);
+      if (failure.code !== 'corrupt') throw failure;
+      this.damage = failure.message;
+      if (this.#pageEntries === 1) return [];
+      this.#pageEntries = 1;
+      await this.#readFrom(this.#next);
+      return this.#page();
+    }
+  }
+
+  /** Reads everything, to find damage. */
+  async check(): Promise<void> {
+    for (let from = ''; ; from = this.#next) if ((await this.read(from)).length === 0) return;
+  }
+
+  /** Bytes on disk of the rows below a key, roughly. */
+  bytesBelow(key: ByteString): Promise<number> {
+    return this.#database.approximateSize(new Uint8Array(), byteText(key));
+  }
+
+  async close(): Promise<void> {
+    await this.#iterator?.close();
+    await this.#database.close();
+  }
+}
+
+function byteText(text: ByteString): Uint8Array {
+  return Buffer.from(text, 'latin1');
+}
+
+/** Which commits that were promised are gone, in words. */
+function missing(commit: number, path: string): string | undefined {
+  const promise = readPromise(path);
+  if (typeof promise === 'number') {
+    return commit < promise ? `commits ${commit + 1} to ${promise} were durable and are gone` : undefined;
+  }
+  if (commit === 0) return undefined;
+  return `the file durable-sequence is ${promise}, so nobody can tell whether commits after ${commit} are gone`;
+}
+
+async function loadLibrary(directory: string): Promise<typeof import('classic-level')> {
+  try {
+    return await import('classic-level');
+  } catch (error) {
+    throw new CodedError(
+      'unsupported',
+      'none',
+      `the database in ${directory} is of an earlier release, and to read it the package classic-level is needed, which ` +
+        `cannot be loaded (${textOf(error)}); nothing was changed; install it beside Dure: npm install classic-level`,
+    );
+  }
+}
+
+/** What an error says, wherever abstract-level put it. */
+function textOf(error: unknown): string {
+  if (!(error instanceof Error)) return String(error);
+  return error.cause instanceof Error ? error.cause.message : error.message;
+}
+
+function damaged(directory: string, text: string): CodedError {
+  return new CodedError(
+    'corrupt',
+    'none',
+    `the database in ${directory} is damaged and cannot be used (${text})`,
+  );
+}
+
+/** LevelDB tells causes only as text. */
+function coded(directory: string, error: unknown): CodedError {
+  if (error instanceof CodedError) return error;
+  const text = textOf(error);
+  if (/corrupt|missing files|does not exist|no such file/i.test(text)) return damaged(directory, text);
+  const isFull = /no space left|disk quota exceeded|ENOSPC|EDQUOT/i.test(text);
+  const advice = isFull ? 'free some space' : 'check the disk and its permissions';
+  return new CodedError(
+    isFull ? 'storage-full' : 'storage-failed',
+    'none',
+    `the database in ${directory} does not open (${text}); nothing was changed; ${advice}, and start again`,
+  );
+}

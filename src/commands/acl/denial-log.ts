@@ -1,0 +1,87 @@
+/**
+ * What was refused to users lately, for ACL LOG: of this node. Refusals of the same thing within a minute are one entry.
+ */
+
+import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import { DoubleReply, MapReply, type RespValue } from '../../resp/value.ts';
+import type { Denial } from '../../users/permissions.ts';
+
+/** Where it was refused: by itself, in a transaction, in a script. */
+export type DenialContext = 'toplevel' | 'multi' | 'lua';
+
+export interface Refusal extends Denial {
+  readonly context: DenialContext;
+  readonly user: ByteString;
+  /** A line of CLIENT LIST. Clients parse it, so it is never empty. */
+  readonly client: ByteString;
+}
+
+interface Entry extends Refusal {
+  readonly id: number;
+  count: number;
+  readonly createdAt: number;
+  updatedAt: number;
+  client: ByteString;
+}
+
+const entriesMax = 128;
+const groupedMs = 60_000;
+/** Entries that are looked through for the same refusal. */
+const lookedAt = 10;
+/** Of a key or channel no more is kept. */
+const objectBytesMax = 1024;
+
+export class DenialLog {
+  /** The last first. */
+  #entries: Entry[] = [];
+  #next = 0;
+  /** Refusals since start, for INFO and metrics. */
+  readonly counts: Record<Denial['reason'], number> = { command: 0, key: 0, channel: 0, auth: 0 };
+
+  /** @param wall milliseconds */
+  note({ reason, object: whole, context, user, client }: Refusal, wall: number): void {
+    this.counts[reason]++;
+    const object = whole.slice(0, objectBytesMax);
+    const isSame = (entry: Entry): boolean =>
+      entry.reason === reason &&
+      entry.context === context &&
+      entry.object === object &&
+      entry.user === user &&
+      wall - entry.updatedAt <= groupedMs;
+    const known = this.#entries.slice(0, lookedAt).find(isSame);
+    if (known === undefined) {
+      const times = { createdAt: wall, updatedAt: wall };
+      this.#entries.unshift({ reason, object, context, user, client, ...times, id: this.#next++, count: 1 });
+      if (this.#entries.length > entriesMax) this.#entries.pop();
+      return;
+    }
+    known.count++;
+    known.updatedAt = wall;
+    known.client = client;
+    this.#entries = [known, ...this.#entries.filter((entry) => entry !== known)];
+  }
+
+  /** @param user whose refusals alone are told; those of all if left out */
+  last(count: number, wall: number, user?: ByteString): readonly RespValue[] {
+    const told = this.#entries.filter((entry) => user === undefined || entry.user === user);
+    return told.slice(0, count).map(
+      (entry) =>
+        new MapReply([
+          ['count', entry.count],
+          ['reason', entry.reason],
+          ['context', entry.context],
+          ['object', bytesOf(entry.object)],
+          ['username', bytesOf(entry.user)],
+          ['age-seconds', new DoubleReply((wall - entry.updatedAt) / 1000)],
+          ['client-info', bytesOf(entry.client)],
+          ['entry-id', entry.id],
+          ['timestamp-created', entry.createdAt],
+          ['timestamp-last-updated', entry.updatedAt],
+        ]),
+    );
+  }
+
+  clear(): void {
+    this.#entries = [];
+  }
+}

@@ -1,0 +1,171 @@
+/**
+ * Permission: what users want to do, put to their rights (`src/users/permissions.ts`).
+ *
+ * A command is asked about with its own arguments. Where others stand in it (the steps of a transaction), these are asked
+ * about too.
+ */
+
+import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { unpackWords } from '../../base/packed-words.ts';
+import { ErrorReply } from '../../resp/value.ts';
+import type { Account } from '../../users/account.ts';
+import {
+  type Asked,
+  type Denial,
+  type Rights,
+  replyOfDenial,
+  wordsOfDenial,
+} from '../../users/permissions.ts';
+import { describeSession } from '../connection/client.ts';
+import {
+  type Call,
+  type Command,
+  type CommandContext,
+  type CommandLookup,
+  findSubcommand,
+} from '../core/command.ts';
+import { keysOf } from '../core/key-specs.ts';
+import type { Session } from '../core/session.ts';
+import type { Step } from '../transactions/conditional-batch.ts';
+import type { DenialContext } from './denial-log.ts';
+
+const noBytes = new Uint8Array(0);
+
+/** What the steps of a transaction would be as commands. */
+const commandOfStep: Readonly<Record<Exclude<Step['word'], 'COMMAND'>, string>> = {
+  EXISTS: 'exists',
+  ABSENT: 'exists',
+  VERSION: 'dure.get',
+  VALUE: 'get',
+  GET: 'get',
+  SET: 'set',
+  PEXPIRE: 'pexpire',
+  DEL: 'del',
+  INCRBY: 'incrby',
+};
+
+/** @param key as whoever asks calls it, whatever database it is in */
+export function askedByStep(
+  table: CommandLookup,
+  { word, argument }: Omit<Step, 'key'>,
+  key: ByteString,
+): Asked {
+  const [name = noBytes, ...others] =
+    word === 'COMMAND' ? unpackWords(argument) : [bytesOf(commandOfStep[word]), argument];
+  const args = [name, bytesOf(key), ...others];
+  const command = table.find(name)!;
+  return { command, args, keys: keysOf(command, args) };
+}
+
+/** All that a command asks for. The number of its arguments must fit its arity. */
+export function askedBy(table: CommandLookup, args: readonly Uint8Array[]): readonly Asked[] {
+  const named = table.find(args[0]!)!;
+  const command = (args.length > 1 ? findSubcommand(named, args[1]!) : undefined) ?? named;
+  if (command.fullName !== 'dure.transact') return [{ command, args, keys: keysOf(command, args) }];
+  const asked: Asked[] = [{ command, args, keys: [] }];
+  for (let at = 1; at + 2 < args.length; at += 3) {
+    const word = byteString(args[at + 1]!).toUpperCase() as Step['word'];
+    const isKnown = word === 'COMMAND' || commandOfStep[word] !== undefined;
+    if (isKnown) asked.push(askedByStep(table, { word, argument: args[at + 2]! }, byteString(args[at]!)));
+  }
+  return asked;
+}
+
+function denialOfCall({ session, context, args, isOverridden }: Call): Denial | undefined {
+  const { rights } = session.account;
+  if (rights === undefined) return undefined;
+  const { table } = context;
+  const prefix = isOverridden ? table.findFull('dure.with')! : undefined;
+  const asked = prefix === undefined ? [] : [{ command: prefix, args: [], keys: [] }];
+  return firstDenial(rights, [...asked, ...askedBy(table, args)]);
+}
+
+export function firstDenial(rights: Rights, asked: readonly Asked[]): Denial | undefined {
+  for (const each of asked) {
+    const denial = rights.denialOf(each);
+    if (denial !== undefined) return denial;
+  }
+  return undefined;
+}
+
+/** Whether a call may be carried out now. */
+export function isPermitted(call: Call): boolean {
+  return denialOfCall(call) === undefined;
+}
+
+/** Notes for ACL LOG that something was refused. */
+export function noteDenial(
+  { context, node, session }: Pick<Call, 'context' | 'node' | 'session'>,
+  denial: Denial,
+  where: DenialContext,
+  user: ByteString = session.account.name,
+): void {
+  const client = describeSession(session, node.wall(), node.monotonic());
+  context.scripts.denials.note({ ...denial, context: where, user, client }, node.wall());
+}
+
+/** Why a call is refused to its user; undefined if it is not. */
+export function refusalByRights(call: Call): ErrorReply | undefined {
+  const denial = denialOfCall(call);
+  if (denial === undefined) return undefined;
+  const { session } = call;
+  noteDenial(call, denial, session.queued === undefined ? 'toplevel' : 'multi');
+  return replyOfDenial(denial, session.account.name);
+}
+
+const reasonsOfExec: Readonly<Record<Denial['reason'], string>> = {
+  command: 'no permission to execute the command or subcommand',
+  key: 'no permission to touch the specified keys',
+  channel: 'no permission to access one of the channels used as arguments',
+  auth: 'no permission',
+};
+
+/** The same for a command that was queued when they still might. */
+export function refusalInTransaction(exec: Call, args: readonly Uint8Array[]): ErrorReply | undefined {
+  const { rights } = exec.session.account;
+  const denial = rights === undefined ? undefined : firstDenial(rights, askedBy(exec.context.table, args));
+  if (denial === undefined) return undefined;
+  noteDenial(exec, denial, 'multi');
+  return new ErrorReply(
+    'NOPERM',
+    `ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is no longer allowed for the following reason: ${reasonsOfExec[denial.reason]}`,
+  );
+}
+
+/** The same for a command that a script calls. @param session gives a stand-in for the caller's connection, which may be at another node */
+export function refusalInScript(
+  { table, scripts }: Pick<CommandContext, 'table' | 'scripts'>,
+  { name, rights }: Account,
+  args: readonly Uint8Array[],
+  wall: number,
+  session: () => Session,
+): ErrorReply | undefined {
+  const denial = rights === undefined ? undefined : firstDenial(rights, askedBy(table, args));
+  if (denial === undefined) return undefined;
+  scripts.denials.note(
+    { ...denial, context: 'lua', user: name, client: describeSession(session(), wall, 0) },
+    wall,
+  );
+  return new ErrorReply('ERR', `ACL failure in script: ${wordsOfDenial(denial, name)}`);
+}
+
+/** For `redis.acl_check_cmd`, which logs nothing and accepts a call with too few arguments: only the keys that it has are checked. */
+export function isPermittedInScript(
+  table: CommandLookup,
+  { rights }: Account,
+  command: Command,
+  args: readonly Uint8Array[],
+): boolean {
+  if (rights === undefined) return true;
+  const { arity, keys } = command.spec;
+  if (args.length >= Math.abs(arity)) return firstDenial(rights, askedBy(table, args)) === undefined;
+  const padded = [...args, ...Array.from({ length: Math.abs(arity) - args.length }, () => noBytes)];
+  const givenKeys = keys === undefined ? [] : keysOf(command, padded).filter((key) => key !== '');
+  return rights.denialOf({ command, args, keys: givenKeys }) === undefined;
+}
+
+/** Whether a call may read keys that it does not name. */
+export function mayReadAll({ session, command, args }: Call): boolean {
+  const { rights } = session.account;
+  return rights === undefined || rights.readsAllKeys({ command, args });
+}

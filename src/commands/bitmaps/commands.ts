@@ -1,0 +1,263 @@
+/**
+ * Bits of strings: SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP and BITFIELD. Bit 0 is the highest of the first byte.
+ */
+
+import { byteString, bytesOf } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
+import type { UpdateReply } from '../../node/api/api.ts';
+import { parseSafeInteger } from '../../resp/number.ts';
+import type { RespValue } from '../../resp/value.ts';
+import { KIND_STRING, type Row, rowKind, rowValue } from '../../rows/row.ts';
+import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+import { CommandError, errorReply } from '../core/error-replies.ts';
+import { ERROR_WRONG_TYPE, gather, readString, update, updateKey } from '../core/node-requests.ts';
+import { bitAt, fieldAt } from './updates.ts';
+
+const errorOffset = errorReply('ERR bit offset is not an integer or out of range');
+const errorBit = errorReply('ERR bit is not an integer or out of range');
+const errorBitArgument = errorReply('ERR The bit argument must be 1 or 0.');
+const errorNot = errorReply('ERR BITOP NOT must be called with a single source key.');
+const errorType = errorReply(
+  'ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.',
+);
+const errorOverflow = errorReply('ERR Invalid OVERFLOW type specified');
+const errorReadOnly = errorReply('ERR BITFIELD_RO only supports the GET subcommand');
+/** A string has at most 512 MiB. */
+const bitsMax = 2 ** 32;
+const noBytes = new Uint8Array(0);
+
+/** @param bits of a field that begins at an offset given in fields (`#2`) */
+function offsetOf(bytes: Uint8Array, bits = 0): number {
+  const text = byteString(bytes);
+  const isCounted = bits > 0 && text.startsWith('#');
+  const given = parseSafeInteger(isCounted ? bytes.subarray(1) : bytes) ?? -1;
+  const at = isCounted ? given * bits : given;
+  return at < 0 || at >= bitsMax ? refuse(errorOffset) : at;
+}
+
+function setbit(call: Call): void {
+  const at = offsetOf(call.args[2]!);
+  const bit = byteString(call.args[3]!);
+  if (bit !== '0' && bit !== '1') refuse(errorBit);
+  update(call, 'bits', [bytesOf(`S u1 ${at} ${bit}`)], (reply) => Number((reply as UpdateReply[])[0]));
+}
+
+function getbit(call: Call): void {
+  const at = offsetOf(call.args[2]!);
+  readString(call, (value) => call.reply(bitAt(value ?? noBytes, at)));
+}
+
+/** A part of a string as bits, from one to before another; ends are counted from the end where below 0. */
+function rangeOf(
+  length: number,
+  start: number,
+  end: number,
+  isBits: boolean,
+): readonly [from: number, to: number] {
+  const size = isBits ? length * 8 : length;
+  const place = (at: number): number => Math.max(0, at < 0 ? size + at : at);
+  const [first, last] = [place(start), Math.min(place(end), size - 1)];
+  if (first > last) return [0, 0];
+  return isBits ? [first, last + 1] : [first * 8, last * 8 + 8];
+}
+
+/** `start end [BYTE|BIT]`, from an argument on. */
+function unitOf(args: readonly Uint8Array[], at: number): boolean {
+  const unit = args[at];
+  if (unit === undefined || isWord(unit, 'BYTE')) return false;
+  return isWord(unit, 'BIT') || syntaxError();
+}
+
+const ones: readonly number[] = Array.from({ length: 256 }, (_, byte) => {
+  return byte.toString(2).replaceAll('0', '').length;
+});
+
+/** What stands behind a key, which is looked at only where there is one. */
+interface Part {
+  readonly start: number;
+  readonly end: number;
+  readonly isBits: boolean;
+}
+
+/** Replies what `count` makes of a part of the string, or `none` where there is no key. */
+function ofPart(
+  call: Call,
+  partOf: (args: readonly Uint8Array[]) => Part,
+  none: number,
+  count: (value: Uint8Array, part: Part) => number,
+): void {
+  readString(call, (value) => {
+    if (value === undefined) {
+      call.reply(none);
+      return;
+    }
+    let reply: RespValue;
+    try {
+      reply = count(value, partOf(call.args));
+    } catch (error) {
+      if (!(error instanceof CommandError)) throw error;
+      reply = error.reply;
+    }
+    call.reply(reply);
+  });
+}
+
+function countedPart(args: readonly Uint8Array[]): Part {
+  if (args.length === 3 || args.length > 5) syntaxError();
+  const [start, end] = args.length === 2 ? [0, -1] : [clampedIntegerOf(args[2]!), clampedIntegerOf(args[3]!)];
+  return { start, end, isBits: unitOf(args, 4) };
+}
+
+function bitcount(call: Call): void {
+  ofPart(call, countedPart, 0, (value, { start, end, isBits }) => {
+    const isBackwards = start < 0 && end < 0 && start > end;
+    const [from, to] = isBackwards ? [0, 0] : rangeOf(value.length, start, end, isBits);
+    let count = 0;
+    let at = from;
+    while (at < to) {
+      if (at % 8 === 0 && to - at >= 8) {
+        count += ones[value[at / 8]!]!;
+        at += 8;
+      } else count += bitAt(value, at++);
+    }
+    return count;
+  });
+}
+
+function searchedPart(args: readonly Uint8Array[]): Part {
+  if (args.length > 6) syntaxError();
+  const start = args[3] === undefined ? 0 : clampedIntegerOf(args[3]);
+  const isBits = unitOf(args, 5);
+  return { start, end: args[4] === undefined ? -1 : clampedIntegerOf(args[4]), isBits };
+}
+
+function bitpos(call: Call): void {
+  const { args } = call;
+  const wanted = byteString(args[2]!);
+  if (parseSafeInteger(args[2]!) === undefined) clampedIntegerOf(args[2]!);
+  if (wanted !== '0' && wanted !== '1') refuse(errorBitArgument);
+  const bit = Number(wanted);
+  ofPart(call, searchedPart, bit === 0 ? 0 : -1, (value, { start, end, isBits }) => {
+    const [from, to] = rangeOf(value.length, start, end, isBits);
+    const skipped = bit === 0 ? 0xff : 0;
+    let at = from;
+    while (at < to && bitAt(value, at) !== bit) {
+      at += at % 8 === 0 && to - at >= 8 && value[at / 8] === skipped ? 8 : 1;
+    }
+    // Behind a string that is all ones there are zeros, unless an end was said.
+    if (at < to) return at;
+    return bit === 0 && args[4] === undefined && from < to ? value.length * 8 : -1;
+  });
+}
+
+const operators: ReadonlyMap<string, (a: number, b: number) => number> = new Map([
+  ['AND', (a: number, b: number) => a & b],
+  ['OR', (a: number, b: number) => a | b],
+  ['XOR', (a: number, b: number) => a ^ b],
+]);
+
+/** Each read of a key may be a copy of its value, and to name it again changes nothing, except that two cancel out in XOR. */
+function withoutRepeats(keys: readonly string[], isXor: boolean): string[] {
+  const isEven = new Map<string, boolean>();
+  for (const key of keys) isEven.set(key, isXor && isEven.get(key) === false);
+  return [...isEven].flatMap(([key, isTwice]) => (isTwice ? [key, key] : [key]));
+}
+
+function bitop(call: Call): void {
+  const { keys, data, session } = call;
+  const name = byteString(call.args[1]!).toUpperCase();
+  const operator = operators.get(name);
+  if (operator === undefined && name !== 'NOT') syntaxError();
+  if (name === 'NOT' && keys.length !== 2) refuse(errorNot);
+  const ask = (
+    key: string,
+    _: number,
+    done: (error: CodedError | undefined, row: Row | undefined) => void,
+  ): void => data.read(key, call.requestOptions, done);
+  gather<Row | undefined>(call, withoutRepeats(keys.slice(1), name === 'XOR'), ask, (rows) => {
+    if (rows.some((row) => row !== undefined && rowKind(row) !== KIND_STRING)) {
+      call.reply(ERROR_WRONG_TYPE);
+      return;
+    }
+    const values = rows.map((row) => (row === undefined ? noBytes : rowValue(row)));
+    const value = new Uint8Array(values.reduce((most, { length }) => Math.max(most, length), 0));
+    value.set(operator === undefined ? values[0]!.map((byte) => ~byte) : values[0]!);
+    for (const other of values.slice(1)) {
+      // A shorter one counts as filled up with zeros, which only AND is changed by.
+      for (let at = 0; at < other.length; at++) value[at] = operator!(value[at]!, other[at]!);
+      if (name === 'AND') value.fill(0, other.length);
+    }
+    if (value.length === 0) {
+      updateKey(call, keys[0]!, 'del', [], (error) => {
+        if (error !== undefined) call.fail(error);
+        else call.reply(0);
+      });
+      return;
+    }
+    const body = { kind: KIND_STRING, value, expireAt: 0 };
+    data.write(keys[0]!, body, call.requestOptions, (error, progress) => {
+      if (progress !== undefined) session.noteWrite(progress);
+      if (error !== undefined) call.fail(error);
+      else call.reply(value.length);
+    });
+  });
+}
+
+function isWrite(step: string): boolean {
+  return /^[SI]/.test(step);
+}
+
+/** Steps of BITFIELD as one text: `G u8 0`, `S i4 7 -3`, `I u2 100 1`, and `O` with what happens at an overflow. */
+function stepsOf(args: readonly Uint8Array[], isReadOnly: boolean): readonly string[] {
+  const steps: string[] = [];
+  for (let at = 2; at < args.length; ) {
+    const word = byteString(args[at]!).toUpperCase();
+    if (word === 'OVERFLOW' && args[at + 1] !== undefined) {
+      const way = byteString(args[at + 1]!).toUpperCase();
+      if (!['WRAP', 'SAT', 'FAIL'].includes(way)) refuse(errorOverflow);
+      steps.push(`O ${way}`);
+      at += 2;
+      continue;
+    }
+    const count = word === 'GET' ? 3 : word === 'SET' || word === 'INCRBY' ? 4 : syntaxError();
+    if (at + count > args.length) syntaxError();
+    const type = byteString(args[at + 1]!);
+    const bits = /^[iu][1-9]\d?$/.test(type) ? Number(type.slice(1)) : 0;
+    if (bits === 0 || bits > (type.startsWith('i') ? 64 : 63)) refuse(errorType);
+    const offset = offsetOf(args[at + 2]!, bits);
+    const given = count === 4 ? BigInt(integerOf(args[at + 3]!)) : 0n;
+    // For a field without a sign Redis reads a negative number as one that is too great.
+    const value = word === 'SET' && type.startsWith('u') ? BigInt.asUintN(64, given) : given;
+    steps.push(`${word[0]} ${type} ${offset} ${value}`);
+    at += count;
+  }
+  if (isReadOnly && steps.some(isWrite)) refuse(errorReadOnly);
+  return steps;
+}
+
+function readFields(call: Call, steps: readonly string[]): void {
+  readString(call, (value = noBytes) => {
+    const fields = steps.flatMap((step): RespValue[] => {
+      const [word, type, at] = step.split(' ');
+      return word === 'G' ? [fieldAt(value, type!, Number(at))] : [];
+    });
+    call.reply(fields);
+  });
+}
+
+function bitfield(call: Call): void {
+  const steps = stepsOf(call.args, false);
+  if (steps.some(isWrite)) update(call, 'bits', steps.map(bytesOf));
+  else readFields(call, steps);
+}
+
+export const BITS_HANDLERS: HandlerTable = {
+  setbit,
+  getbit,
+  bitcount,
+  bitpos,
+  bitop,
+  bitfield,
+  bitfield_ro: (call) => readFields(call, stepsOf(call.args, true)),
+};

@@ -1,0 +1,82 @@
+/** The update behind SETBIT and BITFIELD, and how bits are read. Bit 0 is the highest of the first byte. */
+
+import { byteString } from '../../base/bytes.ts';
+import type { UpdateFunction, UpdateReply } from '../../node/api/api.ts';
+import { UpdateError } from '../../node/api/api.ts';
+import { KIND_STRING } from '../../rows/row.ts';
+
+const noBytes = new Uint8Array(0);
+const wrongType = 'WRONGTYPE Operation against a key holding the wrong kind of value';
+
+export function bitAt(bytes: Uint8Array, at: number): number {
+  return ((bytes[Math.floor(at / 8)] ?? 0) >> (7 - (at % 8))) & 1;
+}
+
+export function fieldAt(bytes: Uint8Array, type: string, at: number): bigint {
+  const bits = Number(type.slice(1));
+  let value = 0n;
+  for (let i = 0; i < bits; i++) value = value * 2n + BigInt(bitAt(bytes, at + i));
+  return type.startsWith('i') ? BigInt.asIntN(bits, value) : value;
+}
+
+/** What a field holds after a number was put into it; undefined where it must not overflow. */
+function fitted(value: bigint, type: string, way: string): bigint | undefined {
+  const bits = Number(type.slice(1));
+  const isSigned = type.startsWith('i');
+  const [least, most] = isSigned
+    ? [-(2n ** BigInt(bits - 1)), 2n ** BigInt(bits - 1) - 1n]
+    : [0n, 2n ** BigInt(bits) - 1n];
+  if (value >= least && value <= most) return value;
+  if (way === 'FAIL') return undefined;
+  if (way === 'SAT') return value < least ? least : most;
+  return isSigned ? BigInt.asIntN(bits, value) : BigInt.asUintN(bits, value);
+}
+
+/** The bytes that a string needs for all that steps write; 0 if they only read. */
+function lengthNeeded(steps: readonly string[]): number {
+  let length = 0;
+  for (const step of steps) {
+    const [, size, at] = /^[SI] [iu](\d+) (\d+) /.exec(step) ?? [];
+    if (at !== undefined) length = Math.max(length, Math.ceil((Number(at) + Number(size)) / 8));
+  }
+  return length;
+}
+
+/** `bits step …`: reads and writes fields, and replies what each step gave. */
+export const bits: UpdateFunction = (current, args) => {
+  if (current !== undefined && current.kind !== KIND_STRING) return { reply: new UpdateError(wrongType) };
+  const steps = args.map((arg) => byteString(arg));
+  const length = lengthNeeded(steps);
+  const old = current?.value ?? noBytes;
+  // Once for all steps: it may be 512 MiB that the limit of a pair then refuses, and these cost nothing until they are copied.
+  const value = length === 0 ? old : new Uint8Array(Math.max(old.length, length));
+  if (length > 0) value.set(old);
+  let way = 'WRAP';
+  const replies: UpdateReply[] = [];
+  for (const step of steps) {
+    const [word, type, offset, number] = step.split(' ') as [string, string, string, string];
+    if (word === 'O') {
+      way = type;
+      continue;
+    }
+    if (!/^[GSI] [iu]\d+ \d+ -?\d+$/.test(step))
+      return { reply: new UpdateError('ERR this node does not know what is to be done with the bits') };
+    const at = Number(offset);
+    const before = fieldAt(value, type, at);
+    if (word === 'G') {
+      replies.push(before);
+      continue;
+    }
+    const size = Number(type.slice(1));
+    const next = fitted(word === 'I' ? before + BigInt(number) : BigInt(number), type, way);
+    replies.push(next === undefined ? null : word === 'I' ? next : before);
+    for (let i = 0; next !== undefined && i < size; i++) {
+      const mask = 0x80 >> ((at + i) % 8);
+      const byte = Math.floor((at + i) / 8);
+      const isSet = ((next >> BigInt(size - 1 - i)) & 1n) === 1n;
+      value[byte] = isSet ? value[byte]! | mask : value[byte]! & ~mask;
+    }
+  }
+  if (length === 0) return { reply: replies };
+  return { reply: replies, body: { kind: KIND_STRING, value, expireAt: current?.expireAt ?? 0 } };
+};

@@ -1,0 +1,54 @@
+/**
+ * The slot map and the key counts for the cluster client of Valkey GLIDE.
+ *
+ * GLIDE assigns an address to the first shard in which it sees it. With replicas in CLUSTER SLOTS it takes three nodes for
+ * one shard and sends everything to one of them, so it is shown primaries only. It then sends DBSIZE, KEYS and SCAN to every
+ * primary and combines the replies. So the primary of slot 0 answers these for the whole cluster, and the others answer as
+ * if they were empty. That is also right for a client that still has a map with replicas, from a node of an older release.
+ *
+ * GLIDE's standalone client has the same library name and must get every key from any node. The cluster client is
+ * recognised by the management connection that it opens beside each data connection. In doubt a node answers for the whole
+ * cluster: keys are then reported more than once, but none is missed.
+ */
+
+import { programOf } from '../connection/client-application.ts';
+import type { Call } from '../core/command.ts';
+import type { Session } from '../core/session.ts';
+
+const managementName = 'glide_management_connection';
+
+/** Connections that asked for the role of the node, as the standalone client does when it first connects. */
+const standalone: WeakSet<Session> = new WeakSet();
+/** For each connection, whether the last slot map that it got had this node as the primary of slot 0. */
+const toldFirst: WeakMap<Session, boolean> = new WeakMap();
+
+/** `GlideJS`, `GlidePy`, `GlideJava(tag)`, … */
+export function isGlide({ libraryName }: Session): boolean {
+  return libraryName.startsWith('Glide');
+}
+
+export function noteInfo(call: Call): void {
+  if (isGlide(call.session) && call.args.length === 2 && call.text(1) === 'REPLICATION')
+    standalone.add(call.session);
+}
+
+export function noteSlotMap(session: Session, isFirstPrimary: boolean): void {
+  toldFirst.set(session, isFirstPrimary);
+}
+
+/**
+ * Whether the client gets the keys of the cluster from another node, and adds the reply of this one to them.
+ * @param isFirstPrimary whether this node is the primary of slot 0 now
+ */
+export function asksAnotherForKeys({ session, context }: Call, isFirstPrimary: boolean): boolean {
+  if (standalone.has(session)) return false;
+  const program = programOf(session);
+  const related = [...context.facts.sessions()].filter(
+    (other) => isGlide(other) && programOf(other) === program && !standalone.has(other),
+  );
+  const management = related.filter(({ name }) => name === managementName);
+  // A connection without a partner may be a standalone client that has reconnected, and may be this one.
+  if (related.length !== 2 * management.length) return false;
+  // The client routes by the map that it fetched last, which can be a minute old.
+  return !isFirstPrimary && !management.some((other) => toldFirst.get(other) === true);
+}

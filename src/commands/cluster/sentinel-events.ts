@@ -1,0 +1,124 @@
+/**
+ * Publishes `+switch-master` to the subscribers of this node when a member dies, leaves or drains.
+ *
+ * Jedis asks each Sentinel for the master once, and then moves only when that channel names another address, whatever
+ * the old address in the message is. Lettuce subscribes to `*`, and asks a Sentinel again when the message arrives. Both
+ * subscribe at every Sentinel, so every node names the same successor: the first available member by id. A client whose
+ * node is fine moves there too, once. Nothing is published when a member returns.
+ *
+ * A node on the minority side of a network partition stays silent, as a Redis Sentinel does, unless it can serve every
+ * key: it would pull clients away from the side that works.
+ */
+
+import { bytesOf } from '../../base/bytes.ts';
+import { matchesGlob } from '../../base/glob.ts';
+import type { MemberView, NodeApi } from '../../node/api/api.ts';
+import {
+  Message,
+  type Subscriber,
+  TOPIC_CHANNEL,
+  TOPIC_NODES,
+  TOPIC_PATTERN,
+} from '../../node/api/pubsub.ts';
+import { partitionsWithoutQuorum } from '../../node/status/reach.ts';
+import { programOf } from '../connection/client-application.ts';
+import type { CommandContext } from '../core/command.ts';
+
+/** How often `SentinelEvents.tick` should be called, milliseconds. */
+export const SENTINEL_TICK_MS = 50;
+
+const channel = '+switch-master';
+
+/**
+ * A member is announced as lost after it has not been live for this long, milliseconds. A connection that breaks and is
+ * opened again moves no client, and a node that is cut off has lost all its peers by then, not only the first.
+ */
+const settleMs = 500;
+
+/** A draining node subscribes to this internal topic, which is how its peers learn of the drain. Nothing is published to it. */
+const drainingTopic = 'draining';
+const drainingMark: Subscriber = { take: () => {} };
+
+type Sources = Pick<CommandContext, 'node' | 'facts'>;
+
+/** Members with a Redis port that are live and do not drain. */
+function available({ node, facts }: Sources): MemberView[] {
+  const draining = node.pubsub.subscribedNodes(drainingTopic);
+  return node.members().filter(({ id, respPort, live }) => {
+    return respPort > 0 && live && !(id === node.id ? facts.isDraining : draining.includes(id));
+  });
+}
+
+/** The member that clients are sent to when theirs is gone; the same at all nodes that have the same view. */
+export function successorOf(sources: Sources): MemberView | undefined {
+  return available(sources).sort((a, b) => (a.id < b.id ? -1 : 1))[0];
+}
+
+function mayAnnounce(node: NodeApi): boolean {
+  const members = node.members();
+  return (
+    2 * members.filter(({ live }) => live).length >= members.length || partitionsWithoutQuorum(node) === 0
+  );
+}
+
+export class SentinelEvents {
+  readonly #sources: Sources;
+  /** Members that clients may be using, since their loss has not been announced, and when each was last available. */
+  readonly #inUse: Map<string, { readonly member: MemberView; readonly at: number }> = new Map();
+  #isMarked = false;
+  /** The drain of this node was announced in the previous tick. */
+  #shouldDisconnect = false;
+
+  constructor(sources: Sources) {
+    this.#sources = sources;
+  }
+
+  tick(): void {
+    const { node, facts } = this.#sources;
+    if (facts.isDraining && !this.#isMarked) {
+      this.#isMarked = true;
+      node.pubsub.subscribe(TOPIC_NODES, [drainingTopic], drainingMark, () => {});
+    }
+    if (this.#shouldDisconnect) this.#disconnect();
+    const now = node.monotonic();
+    for (const member of available(this.#sources)) this.#inUse.set(member.id, { member, at: now });
+    const draining = [...node.pubsub.subscribedNodes(drainingTopic), ...(facts.isDraining ? [node.id] : [])];
+    for (const [id, { member, at }] of this.#inUse) {
+      if (now - at < settleMs && !draining.includes(id)) continue;
+      const successor = successorOf(this.#sources);
+      if (successor === undefined || !mayAnnounce(node)) return;
+      this.#inUse.delete(id);
+      this.#deliver(
+        `${node.clusterName} ${member.host} ${member.respPort} ${successor.host} ${successor.respPort}`,
+      );
+      this.#shouldDisconnect ||= id === node.id;
+    }
+  }
+
+  /**
+   * Closes the data connections of the clients that were sent away, as a Sentinel does at a former master. The pool of
+   * Jedis keeps a connection that was in use during the switch, and would get refusals on it for as long as this node runs.
+   */
+  #disconnect(): void {
+    this.#shouldDisconnect = false;
+    const sessions = [...this.#sources.facts.sessions()];
+    const told = new Set(
+      sessions.filter(({ listener }) => listener?.names[TOPIC_CHANNEL]?.has(channel)).map(programOf),
+    );
+    for (const session of sessions)
+      if (told.has(programOf(session)) && !session.listener?.size) session.link.close('after-replies');
+  }
+
+  /** To local subscribers only: the view of this node must not reach the clients of others. */
+  #deliver(text: string): void {
+    const payload = bytesOf(text);
+    for (const { listener } of this.#sources.facts.sessions()) {
+      if (listener === undefined) continue;
+      if (listener.names[TOPIC_CHANNEL]!.has(channel))
+        listener.take(new Message(TOPIC_CHANNEL, channel, channel, payload));
+      for (const pattern of listener.names[TOPIC_PATTERN]!)
+        if (matchesGlob(pattern, channel))
+          listener.take(new Message(TOPIC_PATTERN, pattern, channel, payload));
+    }
+  }
+}

@@ -1,0 +1,104 @@
+/**
+ * SENTINEL: the questions by which plain clients of Redis find the one node that takes writes, when the one they
+ * had is gone.
+ *
+ * Here every node takes writes, and there is nothing to watch or to fail over. So the node that is asked names
+ * itself: it is alive, for it answers. A client that loses its node asks the next one it knows, which SENTINEL
+ * SENTINELS told it, and goes on there at once. The name to ask for is that of the cluster. Clients that do not ask
+ * again by themselves are notified by `sentinel-events.ts`.
+ */
+
+import type { MemberView } from '../../node/api/api.ts';
+import { nodeIdHex } from '../../node/shared/id-hex.ts';
+import { partitionsWithoutQuorum } from '../../node/status/reach.ts';
+import { MapReply, NULL_ARRAY, type RespValue, SimpleString } from '../../resp/value.ts';
+import { refuse } from '../core/arguments.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+import { errorReply } from '../core/error-replies.ts';
+import { successorOf } from './sentinel-events.ts';
+
+const errorName = errorReply('ERR No such master with that name');
+
+/** Members that clients of Redis can connect to, this node among them. */
+function reachable({ node }: Call): readonly MemberView[] {
+  return node.members().filter(({ respPort }) => respPort > 0);
+}
+
+/** This node, or another one while it sends its clients away. */
+function master(call: Call): MemberView | undefined {
+  const own = reachable(call).find(({ id }) => id === call.node.id);
+  if (own !== undefined && !call.context.facts.isDraining) return own;
+  return successorOf(call.context);
+}
+
+/** The fields of Redis that have a meaning here; numbers are text, as there. */
+function instance(
+  member: MemberView,
+  name: string,
+  role: 'master' | 'sentinel',
+  more: object = {},
+): MapReply {
+  const fields = {
+    name,
+    ip: member.host,
+    port: member.respPort,
+    runid: nodeIdHex(member.id),
+    flags: member.live ? role : `${role},s_down,disconnected`,
+    ...more,
+  };
+  return new MapReply(
+    Object.entries(fields).map(([key, value]): [RespValue, RespValue] => [key, String(value)]),
+  );
+}
+
+function masterInstance(call: Call): MapReply | undefined {
+  const { node } = call;
+  const member = master(call);
+  if (member === undefined) return undefined;
+  const others = reachable(call).filter(({ id }) => id !== node.id).length;
+  return instance(member, node.clusterName, 'master', {
+    'role-reported': 'master',
+    'config-epoch': node.topology.epoch,
+    'num-slaves': 0,
+    'num-other-sentinels': others,
+    quorum: 1,
+  });
+}
+
+/** Answers for the cluster if the second argument is its name. */
+function named(answer: (call: Call) => RespValue): (call: Call) => void {
+  return (call) => {
+    if (call.text(2) !== call.node.clusterName) refuse(errorName);
+    call.reply(answer(call));
+  };
+}
+
+function address(call: Call): void {
+  const member = call.text(2) === call.node.clusterName ? master(call) : undefined;
+  call.reply(member === undefined ? NULL_ARRAY : [member.host, String(member.respPort)]);
+}
+
+function others(call: Call): RespValue {
+  return reachable(call)
+    .filter(({ id }) => id !== call.node.id)
+    .map((member) => instance(member, member.id, 'sentinel'));
+}
+
+function quorum(call: Call): RespValue {
+  const usable = reachable(call).filter(({ live }) => live).length;
+  const lost = partitionsWithoutQuorum(call.node);
+  if (lost === 0) return new SimpleString(`OK ${usable} usable Sentinels. Every key has its quorum`);
+  return errorReply(`NOQUORUM ${usable} usable Sentinels. ${lost} partitions have no quorum`);
+}
+
+export const SENTINEL_HANDLERS: HandlerTable = {
+  'sentinel|get-master-addr-by-name': address,
+  'sentinel|masters': (call) => call.reply([masterInstance(call) ?? []].flat()),
+  'sentinel|master': named((call) => masterInstance(call) ?? refuse(errorName)),
+  'sentinel|sentinels': named(others),
+  // Clients read from the master what they find no replica for.
+  'sentinel|replicas': named(() => []),
+  'sentinel|slaves': named(() => []),
+  'sentinel|ckquorum': named(quorum),
+  'sentinel|myid': (call) => call.reply(call.node.idHex),
+};

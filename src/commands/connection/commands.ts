@@ -1,0 +1,181 @@
+/**
+ * Connection commands: the handshake (HELLO, AUTH), and what a client says about itself and the line.
+ */
+
+import { type ByteString, byteString, utf8Text } from '../../base/bytes.ts';
+import { type ErrorReply, MapReply, OK, PONG, RESET, type RespValue } from '../../resp/value.ts';
+import { DATABASE_COUNT } from '../../ring/databases.ts';
+import { DEFAULT_USER } from '../../users/account.ts';
+import { noteDenial } from '../acl/permission.ts';
+import { clampedIntegerOf, integer32Of, isWord, refuse, syntaxError } from '../core/arguments.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+import {
+  CommandError,
+  ERROR_DB_INDEX,
+  ERROR_PROTOCOL_VERSION,
+  ERROR_WRONG_PASSWORD,
+  errorReply,
+} from '../core/error-replies.ts';
+import type { Session } from '../core/session.ts';
+import { REDIS_VERSION } from '../core/versions.ts';
+import { onlyListens } from '../pubsub/commands.ts';
+import { checkName, setName } from './client.ts';
+
+const errorVersionText = errorReply('ERR Protocol version is not an integer or out of range');
+const errorHelloAuth = errorReply(
+  'NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time',
+);
+const errorDatabases = errorReply(
+  'ERR databases other than 0 work when all nodes are upgraded: some are of an older release',
+);
+const errorNoPassword = errorReply(
+  'ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?',
+);
+
+const errorThrottled = errorReply(
+  'TRYAGAIN too many failed logins from this address; the password was not checked; try again later',
+);
+
+/**
+ * Runs a command that checks passwords as soon as the throttle allows it. The connection is not read meanwhile.
+ * @param run returns the reply, or throws it as a CommandError
+ */
+function throttled(call: Call, credentials: readonly Uint8Array[], run: () => RespValue): void {
+  const { session } = call;
+  const { users } = call.context;
+  const check = (failed: () => void): void => {
+    session.blocked = false;
+    const reply = session.closed ? errorThrottled : replyOf(run);
+    if (reply === ERROR_WRONG_PASSWORD) failed();
+    call.reply(reply);
+  };
+  const host = session.address.replace(/:\d+$|[[\]]/g, '');
+  session.blocked = true;
+  if (users.throttle.submit({ host, digest: () => users.digestOf(credentials), check })) return;
+  session.blocked = false;
+  refuse(errorThrottled);
+}
+
+function replyOf(run: () => RespValue): RespValue {
+  try {
+    return run();
+  } catch (error) {
+    if (error instanceof CommandError) return error.reply;
+    throw error;
+  }
+}
+
+/** Lets the session in, or gives the error. */
+function authenticate(call: Call, user: ByteString, password: Uint8Array): ErrorReply | undefined {
+  const { session, context } = call;
+  const account = context.users.authenticate(user, password);
+  if (account === undefined) {
+    const where = session.queued === undefined ? 'toplevel' : 'multi';
+    noteDenial(call, { reason: 'auth', object: call.text(0) }, where, user);
+    context.audit?.tell({ user, from: session.address }, 'auth', '', 'WRONGPASS');
+    return ERROR_WRONG_PASSWORD;
+  }
+  session.authenticated = true;
+  session.account = account;
+  return undefined;
+}
+
+function auth(call: Call): void {
+  const { args } = call;
+  if (args.length > 3) syntaxError();
+  if (args.length === 2 && call.context.users.default.isOpen) refuse(errorNoPassword);
+  const user = args.length === 3 ? byteString(args[1]!) : DEFAULT_USER;
+  throttled(call, args.slice(1), () => authenticate(call, user, args[args.length - 1]!) ?? OK);
+}
+
+function hello(call: Call): void {
+  const { args } = call;
+  const credentials = args.flatMap((arg, at) => (isWord(arg, 'AUTH') ? args.slice(at + 1, at + 3) : []));
+  if (credentials.length === 0) call.reply(handshake(call));
+  else throttled(call, credentials, () => handshake(call));
+}
+
+function handshake(call: Call): MapReply {
+  const { args, session } = call;
+  const version = args.length > 1 ? clampedIntegerOf(args[1]!, errorVersionText) : session.protocol;
+  if (version !== 2 && version !== 3) refuse(ERROR_PROTOCOL_VERSION);
+  // All options are checked before any takes effect.
+  let login: readonly [user: Uint8Array, password: Uint8Array] | undefined;
+  let name: Uint8Array | undefined;
+  for (let at = 2; at < args.length; at++) {
+    const more = args.length - 1 - at;
+    if (isWord(args[at]!, 'AUTH') && more >= 2) {
+      login = [args[at + 1]!, args[at + 2]!];
+      at += 2;
+    } else if (isWord(args[at]!, 'SETNAME') && more >= 1) {
+      name = args[++at]!;
+      checkName(name);
+    } else {
+      refuse(errorReply(`ERR Syntax error in HELLO option '${utf8Text(args[at]!)}'`));
+    }
+  }
+  const error = login === undefined ? undefined : authenticate(call, byteString(login[0]), login[1]);
+  if (error !== undefined) refuse(error);
+  if (!session.authenticated) refuse(errorHelloAuth);
+  if (name !== undefined) setName(session, name);
+  session.protocol = version;
+  return welcome(session);
+}
+
+/** `mode` is `cluster` even for one node, so that cluster clients work with any number of them. */
+function welcome(session: Session): MapReply {
+  return new MapReply([
+    ['server', 'redis'],
+    ['version', REDIS_VERSION],
+    ['proto', session.protocol],
+    ['id', session.id],
+    ['mode', 'cluster'],
+    ['role', 'master'],
+    ['modules', []],
+  ]);
+}
+
+function ping(call: Call): void {
+  if (call.args.length > 2) refuse(errorReply("ERR wrong number of arguments for 'ping' command"));
+  if (onlyListens(call.session)) call.reply(['pong', call.args[1] ?? '']);
+  else call.reply(call.args[1] ?? PONG);
+}
+
+function select(call: Call): void {
+  const index = integer32Of(call.args[1]!);
+  if (index < 0 || index >= DATABASE_COUNT) refuse(ERROR_DB_INDEX);
+  if (index !== 0 && !call.node.takesDatabases) refuse(errorDatabases);
+  call.session.database = index;
+  call.reply(OK);
+}
+
+function reset(call: Call): void {
+  call.session.reset(call.context.users.default.isOpen);
+  call.muted = false;
+  call.reply(RESET);
+}
+
+function quit(call: Call): void {
+  call.reply(OK);
+  call.session.link.close('after-replies');
+}
+
+export const CONNECTION_HANDLERS: HandlerTable = {
+  auth,
+  hello,
+  ping,
+  echo: (call) => call.reply(call.args[1]!),
+  select,
+  reset,
+  quit,
+  readonly: (call) => {
+    call.session.readOnly = true;
+    call.reply(OK);
+  },
+  readwrite: (call) => {
+    call.session.readOnly = false;
+    call.reply(OK);
+  },
+  // Redirections are never given, so there is nothing to ask for.
+  asking: (call) => call.reply(OK),
+};

@@ -1,0 +1,169 @@
+/**
+ * How commands reach collections. Each is a function of what its keys hold: one that only looks is given what a quorum answers, one that
+ * changes something runs where its slot is coordinated, as a transaction of one command does, and may run again on newer data.
+ */
+
+import type { ByteString } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
+import type { CollectionDone } from '../../node/api/api.ts';
+import type { RespValue } from '../../resp/value.ts';
+import type { Collection } from '../../rows/collection.ts';
+import type { Values } from '../../rows/values.ts';
+import { performTogether } from '../transactions/commands.ts';
+import { refuse } from './arguments.ts';
+import { tellChanges } from './collection-events.ts';
+import type { Call, Handler } from './command.ts';
+import { CommandError, errorReply } from './error-replies.ts';
+import { areOfOneSlot } from './key-groups.ts';
+import { ERROR_WRONG_TYPE, gather } from './node-requests.ts';
+
+/** @param collections of the keys of the call, in their order. May throw a `CommandError`: nothing is changed then */
+export type CollectionRun = (call: Call, ...collections: readonly Collection[]) => RespValue;
+
+const errorCrossSlot = errorReply(
+  'CROSSSLOT the keys of this command must lie in one slot; nothing was done; give them a common {tag}, as in {user7}:cart and {user7}:total, or use a database other than 0',
+);
+
+/** The collections of a command are the arguments of a function, and those lie on the stack. */
+const keysMax = 20_000;
+const errorManyKeys = errorReply(`ERR a command on collections may name ${keysMax} keys; nothing was done`);
+
+/** Ends a command that names too many keys. */
+export function expectFewKeys({ keys }: Call): void {
+  if (keys.length > keysMax) refuse(errorManyKeys);
+}
+
+const repeatsMax = 16;
+const errorRepeats = errorReply(`ERR this command may name a key ${repeatsMax} times; nothing was done`);
+
+/** The same, where a key is gone through each time that it is named: a short command could else keep its node for minutes. */
+export function expectFewRepeats({ keys }: Call): void {
+  if (keys.length <= repeatsMax) return;
+  for (const same of Map.groupBy(keys, (key) => key).values())
+    if (same.length > repeatsMax) refuse(errorRepeats);
+}
+
+/** Ends the command unless a key holds this kind of collection, or nothing. */
+export function expectKind({ kind }: Pick<Collection, 'kind'>, expected: number): void {
+  if (kind !== 0 && kind !== expected) refuse(ERROR_WRONG_TYPE);
+}
+
+/** As `expectKind`, before a change: a key that is not there becomes of this kind when a value is set. */
+export function expectWritable(collection: Collection, kind: number): void {
+  expectKind(collection, kind);
+  collection.kindNew = kind;
+}
+
+/** A command that only looks at collections of one kind. */
+export function reading(kind: number, run: CollectionRun): Handler {
+  return readingAny((call, ...collections) => {
+    for (const collection of collections) expectKind(collection, kind);
+    return run(call, ...collections);
+  });
+}
+
+/** As `reading`, for a command of one key that needs no more than `Values`, and refuses nothing. */
+export function readingValues(kind: number, run: (call: Call, values: Values) => RespValue): Handler {
+  const ofCollection = reading(kind, (call, collection) => run(call, collection!));
+  return (call) => {
+    const { data, key, requestOptions } = call;
+    if (data.readValues === undefined) {
+      ofCollection(call);
+      return;
+    }
+    data.readValues(key, requestOptions, (error, values) => {
+      if (values === undefined) call.fail(error!);
+      else if (values.isClosed) performTogether([call]);
+      else {
+        countHit(call, key, values.kind);
+        call.reply(values.kind === 0 || values.kind === kind ? run(call, values) : ERROR_WRONG_TYPE);
+      }
+    });
+  };
+}
+
+function countHit({ context: { statistics }, data }: Call, key: ByteString, kind: number): void {
+  if (kind !== 0) statistics.keyspaceHits++;
+  else {
+    statistics.keyspaceMisses++;
+    data.tell(key, 'keymiss');
+  }
+}
+
+/** As `reading`, for keys of any kind. What a large collection holds is known where its slot is coordinated: there the command goes. */
+export function readingAny(run: CollectionRun): Handler {
+  return (call) =>
+    withCollections(call, areOfOneSlot(call.keys), (collections) => {
+      if (collections.some(({ isClosed }) => isClosed)) {
+        performTogether([call]);
+        return;
+      }
+      for (const [at, { kind }] of collections.entries()) countHit(call, call.keys[at]!, kind);
+      answer(call, collections, run);
+    });
+}
+
+/** A command that changes collections of one kind; a key that is not there becomes one when a value is set. */
+export function writing(kind: number, run: CollectionRun): Handler {
+  return writingAny((call, ...collections) => {
+    for (const collection of collections) expectWritable(collection, kind);
+    return run(call, ...collections);
+  });
+}
+
+/** As `writing`, for keys of any kind. */
+export function writingAny(run: CollectionRun): Handler {
+  return (call) => {
+    // Without keys it makes no sense, and says why.
+    if (call.isInProgram || call.keys.length === 0) {
+      withCollections(call, false, (collections) => answer(call, collections, run));
+      return;
+    }
+    expectFewKeys(call);
+    if (!areOfOneSlot(call.keys)) refuse(errorCrossSlot);
+    performTogether([call]);
+  };
+}
+
+function answer(call: Call, collections: readonly Collection[], run: CollectionRun): void {
+  const before = collections.map(({ kind, changes }) => ({ kind, changes }));
+  let reply: RespValue;
+  try {
+    reply = run(call, ...collections);
+  } catch (error) {
+    for (const [at, collection] of collections.entries()) collection.rollBack(before[at]!.changes);
+    if (!(error instanceof CommandError)) throw error;
+    reply = error.reply;
+  }
+  tellChanges(call, collections, before);
+  call.reply(reply);
+}
+
+function withCollections(
+  call: Call,
+  mayBeClosed: boolean,
+  then: (collections: readonly Collection[]) => void,
+): void {
+  const { data, requestOptions, keys } = call;
+  expectFewKeys(call);
+  if (keys.length === 1) {
+    const found: CollectionDone = (error, one) => {
+      if (call.replied) return;
+      if (one === undefined) call.fail(error!);
+      else then([one]);
+    };
+    data.readCollection(call.key, requestOptions, found, mayBeClosed);
+    return;
+  }
+  const ask = (
+    key: string,
+    _: number,
+    done: (error: CodedError | undefined, found: Collection) => void,
+  ): void => data.readCollection(key, requestOptions, (error, found) => done(error, found!), mayBeClosed);
+  // Each read may be a copy of the whole collection.
+  const distinct = [...new Set(keys)];
+  gather<Collection>(call, distinct, ask, (found) => {
+    const byKey = new Map(distinct.map((key, at) => [key, found[at]!]));
+    then(keys.map((key) => byKey.get(key)!));
+  });
+}

@@ -1,0 +1,49 @@
+/**
+ * Encodings: how Redis 7.2 would keep a value in its memory, for tools that ask. Told from the value alone, by the limits that Redis has
+ * where nobody changed them.
+ */
+
+import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import { parseInteger } from '../../resp/number.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
+
+/** The longest string that is kept in one piece with its head. */
+const embeddedBytesMax = 44;
+const integerCharsMax = 20;
+/** What is packed has so many values at most, none of them longer than that; of a list all together count. */
+const [hashSizeMax, setSizeMax, integersMax, valueBytesMax, listBytesMax] = [512, 128, 512, 64, 8192];
+
+function isInteger(bytes: Uint8Array): boolean {
+  return bytes.length <= integerCharsMax && parseInteger(bytes) !== undefined;
+}
+
+function isPacked(collection: Collection, sizeMax: number): boolean {
+  const isShort = (name: ByteString): boolean =>
+    name.length <= valueBytesMax && collection.get(name)!.value.length <= valueBytesMax;
+  return collection.size <= sizeMax && collection.names().every(isShort);
+}
+
+export function encodingOf(content: Uint8Array | Collection): string {
+  if (content instanceof Uint8Array) {
+    if (isInteger(content)) return 'int';
+    return content.length <= embeddedBytesMax ? 'embstr' : 'raw';
+  }
+  switch (content.kind) {
+    case KIND_LIST: {
+      if (2 * content.size > listBytesMax) return 'quicklist';
+      const bytes = content.names().reduce((sum, name) => sum + content.get(name)!.value.length + 2, 0);
+      return bytes <= listBytesMax ? 'listpack' : 'quicklist';
+    }
+    case KIND_HASH:
+      return isPacked(content, hashSizeMax) ? 'listpack' : 'hashtable';
+    case KIND_SET:
+      if (content.size <= integersMax && content.names().every((name) => isInteger(bytesOf(name))))
+        return 'intset';
+      return isPacked(content, setSizeMax) ? 'listpack' : 'hashtable';
+    case KIND_SORTED_SET:
+      return isPacked(content, setSizeMax) ? 'listpack' : 'skiplist';
+    default:
+      return content.kind === KIND_STREAM ? 'stream' : 'unknown';
+  }
+}

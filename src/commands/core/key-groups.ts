@@ -1,0 +1,73 @@
+/**
+ * Which keys of a command one program can read or write together: those of one slot, with the linearizable keys apart from the
+ * others. The two kinds are replicated by different protocols, so no transaction spans both.
+ */
+
+import type { ByteString } from '../../base/bytes.ts';
+import { isSerial, type Policy } from '../../coordinator/policy.ts';
+import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
+import type { Call } from './command.ts';
+
+/** The most keys that MGET, MSET and their relatives hand to one program. A node is single-threaded, so a program delays all other requests. */
+export const GROUP_KEYS_MAX = 5000;
+
+export function areOfOneSlot(keys: readonly ByteString[]): boolean {
+  if (keys.length < 2) return true;
+  const slot = slotOf(keys[0]!);
+  return keys.every((key) => slotOf(key) === slot);
+}
+
+/** The policy of a key for this call: its own, overridden by `DURE.WITH` or `DURE.CONSISTENCY`. */
+export function policyOf({ node, requestOptions: { policy } }: Call, key: ByteString): Policy {
+  const own = node.policyOf(key);
+  return policy === undefined ? own : { ...own, ...policy };
+}
+
+/** Returns true if the leader of the slot orders all changes of the key. A single node needs no leader. */
+export function isLed(call: Call, key: ByteString): boolean {
+  const { members, replicaCount } = call.node.table;
+  return members.length > 1 && isSerial(policyOf(call, key), replicaCount);
+}
+
+/** Returns true if one program can work on all keys of a call. */
+export function isOneGroup(call: Call): boolean {
+  const { keys } = call;
+  if (keys.length < 2) return true;
+  const isFirstLed = isLed(call, call.key);
+  return areOfOneSlot(keys) && keys.every((key) => isLed(call, key) === isFirstLed);
+}
+
+/** Positions in `Call.keys`, ascending. */
+export interface KeyGroups {
+  /** Each has at least two keys. */
+  readonly groups: readonly (readonly number[])[];
+  readonly singles: readonly number[];
+}
+
+/**
+ * Divides the keys of a call into groups. In a command of several slots, keys without a hash tag stay single: they share a slot
+ * by chance, and would make the command depend on that slot's coordinator.
+ * @param staysSingle keys that must not go to a program
+ */
+export function groupsOf(call: Call, staysSingle?: (key: ByteString) => boolean): KeyGroups {
+  const { keys } = call;
+  const isOneSlot = areOfOneSlot(keys);
+  const byId: Map<number, number[]> = new Map();
+  const singles: number[] = [];
+  for (const [at, key] of keys.entries()) {
+    if ((!isOneSlot && !key.includes('{')) || staysSingle?.(key) === true) {
+      singles.push(at);
+      continue;
+    }
+    const id = (isOneSlot ? 0 : slotOf(key)) + (isLed(call, key) ? SLOT_COUNT : 0);
+    const group = byId.get(id);
+    if (group === undefined) byId.set(id, [at]);
+    else group.push(at);
+  }
+  const groups: number[][] = [];
+  for (const group of byId.values()) {
+    if (group.length > 1) groups.push(group);
+    else singles.push(group[0]!);
+  }
+  return { groups, singles: groups.length === 0 ? singles : singles.sort((a, b) => a - b) };
+}

@@ -1,0 +1,184 @@
+/**
+ * Makes commands of several keys atomic within a slot.
+ *
+ * A handler makes one request per key. `atomically` wraps the handler of every command that may name several keys: if they lie in
+ * one slot, the command is sent to the slot's coordinator as a transaction of one command, and the same handler runs there on a view.
+ * MGET, MSET, EXISTS and DEL treat each key independently, so they are first divided into the groups of `key-groups.ts`.
+ */
+
+import type { ByteString } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
+import { ErrorReply, OK, type RespValue } from '../../resp/value.ts';
+import { replyBytes } from '../monitoring/call-size.ts';
+import { performTogether, sendProgram } from '../transactions/commands.ts';
+import type { Call, CommandSpec, Handler } from './command.ts';
+import { areOfOneSlot, GROUP_KEYS_MAX, groupsOf, isLed, isOneGroup, policyOf } from './key-groups.ts';
+import { ERROR_TOO_MANY_VALUES, gather, performWith, VALUES_BYTES_MAX } from './node-requests.ts';
+import { readSnapshot } from './snapshot.ts';
+
+/** Groups of commands that work on what their keys hold. */
+export const VALUE_GROUPS: ReadonlySet<string> = new Set([
+  ...['string', 'generic', 'hash', 'list', 'set', 'sorted-set', 'stream'],
+  ...['bitmap', 'hyperloglog', 'geo'],
+]);
+
+/** Makes the reply of a command from those of its parts. @param parts the positions of each part's keys */
+type Combine = (replies: readonly RespValue[], parts: readonly (readonly number[])[]) => RespValue;
+
+const sum: Combine = (replies) => replies.reduce<number>((total, reply) => total + Number(reply), 0);
+
+const inKeyOrder: Combine = (replies, parts) => {
+  const values: RespValue[] = new Array(parts.reduce((count, { length }) => count + length, 0));
+  for (const [index, part] of parts.entries())
+    for (const [at, position] of part.entries()) values[position] = (replies[index] as RespValue[])[at]!;
+  return values;
+};
+
+/** Commands that can be divided by key. */
+const divisible: ReadonlyMap<string, Combine> = new Map([
+  ['mget', inKeyOrder],
+  ['exists', sum],
+  ['touch', sum],
+  ['del', sum],
+  ['unlink', sum],
+  ['mset', () => OK],
+]);
+
+/** The most keys that DEL hands to one program: it writes no values, so it may take more than `GROUP_KEYS_MAX`. */
+const deletedKeysMax = 20_000;
+
+/** Parts of one command in flight. The reply of each may have 32 MiB. */
+const partsInFlightMax = 16;
+
+/**
+ * The handler of a command, made atomic if the command may name several keys. Blocking commands and SORT are left as they are: the
+ * former run other commands, which are wrapped, and SORT finds its keys as it runs.
+ */
+export function atomically({ name, keys, group, flags }: CommandSpec, byKey: Handler): Handler {
+  if (keys === undefined || !VALUE_GROUPS.has(group) || flags.includes('blocking') || keys.isVague)
+    return byKey;
+  if (keys.first === keys.last && keys.countAt === undefined && keys.after === undefined) return byKey;
+  const combine = divisible.get(name);
+  return (call) => {
+    if (call.keys.length < 2 || call.isInProgram) byKey(call);
+    else if (combine !== undefined) performDivided(call, byKey, combine);
+    else if (areOfOneSlot(call.keys)) performInSlot(call, byKey);
+    else byKey(call);
+  };
+}
+
+/** Returns true if a call may share a program with its neighbours in a pipeline, because it would run as one program anyway. */
+export function mayShareProgram(call: Call): boolean {
+  if (call.keys.length > 1) return !isBlind(call) && isOneGroup(call);
+  // SET with an expiry is ordered as an update, but adds a sibling; a program would replace all siblings.
+  return call.command.spec.order !== 'plain-write' || policyOf(call, call.key).conflicts !== 'siblings';
+}
+
+/** MSET: it does not depend on the old values, so it can do without the coordinator. */
+function isBlind({ command }: Call): boolean {
+  return command.mode === 'write';
+}
+
+function performInSlot(call: Call, byKey: Handler): void {
+  if (call.mode === 'read') readSnapshot(call, byKey);
+  else if (!call.node.takesPrograms(call.key)) byKey(call);
+  else if (isBlind(call)) writeTogether(call, byKey);
+  else performTogether([call]);
+}
+
+/**
+ * A program needs a read quorum and the coordinator, which blind writes do not. If it certainly wrote nothing, keys that are not
+ * linearizable are written one by one, and so are values too large for one program. After an unknown outcome they are not: the
+ * program might still run, and overwrite what the client writes next.
+ */
+function writeTogether(call: Call, byKey: Handler): void {
+  sendProgram([call], (error, replies) => {
+    if (error === undefined) call.reply(replies[0]!);
+    else if (error.outcome === 'unknown' || (isLed(call, call.key) && error.code !== 'pair-too-large'))
+      call.fail(error);
+    else performWith(call, byKey, (reply) => call.reply(reply));
+  });
+}
+
+function performDivided(call: Call, byKey: Handler, combine: Combine): void {
+  const { keys } = call;
+  if (isBlind(call) && !arePairsValid(call)) {
+    byKey(call);
+    return;
+  }
+  if (keys.length > GROUP_KEYS_MAX) {
+    const isDelete = call.mode === 'update' && !isBlind(call);
+    const isAtomic = isDelete
+      ? keys.length <= deletedKeysMax && isOneGroup(call)
+      : call.mode === 'read' && areOfOneSlot(keys);
+    if (isAtomic) performInSlot(call, byKey);
+    else byKey(call);
+    return;
+  }
+  // A blind write adds a sibling; a program would replace all siblings.
+  const keepsSiblings = (key: ByteString): boolean => policyOf(call, key).conflicts === 'siblings';
+  const { groups, singles } = groupsOf(call, isBlind(call) ? keepsSiblings : undefined);
+  if (groups.length === 0) byKey(call);
+  else if (groups[0]!.length === keys.length) performInSlot(call, byKey);
+  else performParts(call, singles.length === 0 ? groups : [singles, ...groups], singles, byKey, combine);
+}
+
+/** The handler refuses an invalid MSET before it writes anything, so it must see all of it. */
+function arePairsValid({ args, keys, data }: Call): boolean {
+  return (
+    args.length % 2 === 1 &&
+    keys.every((key, at) => key.length + args[2 * at + 2]!.length <= data.pairBytesMax)
+  );
+}
+
+/** Runs the command once for each part. @param singles the part whose keys are not grouped */
+function performParts(
+  call: Call,
+  parts: readonly (readonly number[])[],
+  singles: readonly number[],
+  byKey: Handler,
+  combine: Combine,
+): void {
+  const { args, keys, command } = call;
+  const { step } = command.spec.keys!;
+  let bytes = 0;
+  const ask = (
+    _: ByteString,
+    index: number,
+    done: (error: CodedError | undefined, reply: RespValue) => void,
+  ): void => {
+    const part = parts[index]!;
+    const own = {
+      args: [args[0]!, ...part.flatMap((at) => args.slice(1 + at * step, 1 + (at + 1) * step))],
+      keys: part.map((at) => keys[at]!),
+    };
+    const answered = (reply: RespValue): void => {
+      bytes += replyBytes(reply);
+      done(bytes > VALUES_BYTES_MAX ? ERROR_TOO_MANY_VALUES : undefined, reply);
+    };
+    performWith(call, part === singles ? byKey : (group) => performInSlot(group, byKey), answered, own);
+  };
+  const firstKeys = parts.map(([first]) => keys[first!]!);
+  const answer = (replies: readonly RespValue[]): void =>
+    call.reply(failureOf(call, replies, parts) ?? combine(replies, parts));
+  gather<RespValue>(call, firstKeys, ask, answer, partsInFlightMax);
+}
+
+/** The reply if a part failed. A write of which another part succeeded is neither applied nor refused: `UNKNOWN`. */
+function failureOf(
+  call: Call,
+  replies: readonly RespValue[],
+  parts: readonly (readonly number[])[],
+): ErrorReply | undefined {
+  const errors = replies.filter((reply) => reply instanceof ErrorReply);
+  const first = errors.find(({ code }) => code === 'UNKNOWN') ?? errors[0];
+  if (first === undefined || call.mode === 'read' || errors.length === replies.length) return first;
+  const applied = parts.reduce(
+    (count, { length }, at) => (replies[at] instanceof ErrorReply ? count : count + length),
+    0,
+  );
+  return new ErrorReply(
+    'UNKNOWN',
+    `${applied} of ${call.keys.length} keys are done, the others are not, or may be (${first.text}); read the keys to know`,
+  );
+}

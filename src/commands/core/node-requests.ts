@@ -1,0 +1,259 @@
+/**
+ * Requests: what nearly every handler does with the node, in one place: read a key, write it, update it,
+ * or do one of these to many keys and gather what came of it.
+ */
+
+import type { ByteString } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { CollectionDone, RequestOptions, UpdateReply } from '../../node/api/api.ts';
+import { UpdateError } from '../../node/api/api.ts';
+import { ErrorReply, OK, type RespValue } from '../../resp/value.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { KIND_STRING, type Row, type RowBody, rowKind, rowValue } from '../../rows/row.ts';
+import { WRONG_TYPE } from '../strings/updates.ts';
+import { Call, type CallRunner, type Handler } from './command.ts';
+import { CommandError, errorReply, replyOfError } from './error-replies.ts';
+
+export const ERROR_WRONG_TYPE: ErrorReply = errorReply(WRONG_TYPE);
+
+/** Reads the first key and gives its live row, or undefined, to `then`; an error is answered. */
+export function readRow(
+  call: Call,
+  then: (row: Row | undefined) => void,
+  options: RequestOptions = call.requestOptions,
+): void {
+  const { statistics } = call.context;
+  call.data.read(call.key, options, (error, row) => {
+    if (error !== undefined) {
+      call.fail(error);
+      return;
+    }
+    if (row === undefined) statistics.keyspaceMisses++;
+    else statistics.keyspaceHits++;
+    then(row);
+  });
+}
+
+/** As `readRow` for a string's value; a key of another kind is answered with WRONGTYPE. */
+export function readString(
+  call: Call,
+  then: (value: Uint8Array | undefined) => void,
+  options?: RequestOptions,
+): void {
+  const look = (row: Row | undefined): void => {
+    if (row === undefined) then(undefined);
+    else if (rowKind(row) !== KIND_STRING) call.reply(ERROR_WRONG_TYPE);
+    else then(rowValue(row));
+  };
+  readRow(call, look, options);
+}
+
+/**
+ * Reads a key and gives what it holds: the bytes of a string, a collection, or undefined.
+ * @param ofLarge answers in its place for a large collection, which is then not brought here
+ */
+export function readContent(
+  call: Call,
+  then: (content: Uint8Array | Collection | undefined) => void,
+  key: ByteString = call.key,
+  ofLarge?: () => void,
+): void {
+  const { data, requestOptions, context } = call;
+  data.read(key, requestOptions, (error, row) => {
+    if (error !== undefined) call.fail(error);
+    else if (row === undefined) {
+      context.statistics.keyspaceMisses++;
+      then(undefined);
+    } else if (rowKind(row) === KIND_STRING) {
+      context.statistics.keyspaceHits++;
+      then(rowValue(row));
+    } else {
+      const found: CollectionDone = (failure, collection) => {
+        if (failure !== undefined) call.fail(failure);
+        else if (collection!.isClosed) ofLarge!();
+        // It became something else in between.
+        else if (!collection!.isCollection) readContent(call, then, key, ofLarge);
+        else {
+          context.statistics.keyspaceHits++;
+          then(collection);
+        }
+      };
+      data.readCollection(key, requestOptions, found, ofLarge !== undefined);
+    }
+  });
+}
+
+/** Writes the first key without looking at it, and replies OK. */
+export function writeBody(call: Call, body: RowBody): void {
+  call.data.write(call.key, body, call.requestOptions, (error, progress) => {
+    if (error !== undefined) {
+      call.fail(error);
+      return;
+    }
+    if (progress !== undefined) call.session.noteWrite(progress);
+    call.reply(OK);
+  });
+}
+
+/** Runs an update on the first key and replies what it replies, or what `render` makes of that. */
+export function update(
+  call: Call,
+  operation: string,
+  args: readonly Uint8Array[],
+  render: (reply: UpdateReply) => RespValue = replyOfUpdate,
+): void {
+  updateKey(call, call.key, operation, args, (error, reply) => {
+    if (error !== undefined) call.fail(error);
+    else call.reply(reply instanceof UpdateError ? errorReply(reply.message) : render(reply));
+  });
+}
+
+/** The options for a step of a command of which others hear as a whole. */
+export function silent({ requestOptions }: Call): RequestOptions {
+  return { ...requestOptions, isSilent: true };
+}
+
+/** Runs an update on any key of the call. @param options those of the call if left out */
+export function updateKey(
+  call: Call,
+  key: ByteString,
+  operation: string,
+  args: readonly Uint8Array[],
+  done: (error: CodedError | undefined, reply: UpdateReply) => void,
+  options: RequestOptions = call.requestOptions,
+): void {
+  call.data.update(key, operation, args, options, (error, reply, progress) => {
+    if (progress !== undefined) call.session.noteWrite(progress);
+    done(error, reply);
+  });
+}
+
+/** What an update replied, as it is sent. */
+export function replyOfUpdate(reply: UpdateReply): RespValue {
+  if (reply instanceof UpdateError) return errorReply(reply.message);
+  return isList(reply) ? reply.map(replyOfUpdate) : reply;
+}
+
+function isList(reply: UpdateReply): reply is readonly UpdateReply[] {
+  return Array.isArray(reply);
+}
+
+/** For updates that reply 1 or null: `OK` or nil. */
+export function okOrNull(reply: UpdateReply): RespValue {
+  return reply === null ? null : OK;
+}
+
+/** For updates that reply 1 or null: 1 or 0. */
+export function oneOrZero(reply: UpdateReply): RespValue {
+  return reply === null ? 0 : 1;
+}
+
+/**
+ * Runs a handler on behalf of a call, and gives its reply to `done` and not to the client.
+ * @param own the command, arguments or keys, where they differ from those of the call
+ */
+export function performWith(
+  call: Call,
+  handler: Handler,
+  done: (reply: RespValue) => void,
+  own: Partial<Pick<Call, 'command' | 'args' | 'keys'>> = {},
+): void {
+  const { context, data, session } = call;
+  const { command = call.command, args = call.args, keys = call.keys } = own;
+  const finish = (finished: Call, reply: RespValue | undefined): void => {
+    finished.replied = true;
+    done(reply ?? null);
+  };
+  const runner: CallRunner = { context, data, finish, run: () => {} };
+  const options = call.isOverridden ? call.requestOptions : undefined;
+  const inner = new Call(runner, session, command, args, keys, options, () => {});
+  try {
+    handler(inner);
+  } catch (error) {
+    if (inner.replied) throw error;
+    if (error instanceof CommandError) inner.reply(error.reply);
+    else if (error instanceof CodedError) inner.reply(replyOfError(error));
+    else throw error;
+  }
+}
+
+/** How many parts of one command are under way at once, so that one client cannot take all there are. */
+const partsMax = 256;
+
+/**
+ * Does something to each of `keys`, many at once, and gives what came of each, in order, to `then`. After an
+ * error no more is begun, and the answer is `errorOfParts`.
+ */
+export function gather<T>(
+  call: Call,
+  keys: readonly ByteString[],
+  ask: (key: ByteString, index: number, done: (error: CodedError | undefined, result: T) => void) => void,
+  then: (results: readonly T[]) => void,
+  inFlightMax: number = partsMax,
+): void {
+  const results: T[] = new Array(keys.length);
+  const errors: CodedError[] = [];
+  let begun = 0;
+  let ended = 0;
+  let beginning = false;
+  const begin = (): void => {
+    // Answers may come at once: this loop, and not the stack, goes on then.
+    if (beginning) return;
+    beginning = true;
+    while (begun < keys.length && begun - ended < inFlightMax && errors.length === 0) {
+      const index = begun++;
+      ask(keys[index]!, index, (error, result) => {
+        if (error !== undefined) errors.push(error);
+        results[index] = result;
+        ended++;
+        begin();
+      });
+    }
+    beginning = false;
+    if (ended < begun || call.replied) return;
+    // A read has applied nothing, however many of its parts succeeded.
+    if (errors.length > 0)
+      call.reply(errorOfParts(errors, call.mode === 'read' ? errors.length : ended, keys.length));
+    else if (ended === keys.length) then(results);
+  };
+  begin();
+}
+
+/** All values are in memory before the first is sent: far more than a client may be sent at once. */
+export const VALUES_BYTES_MAX: number = 512 * 1024 * 1024;
+export const ERROR_TOO_MANY_VALUES: CodedError = new CodedError(
+  'invalid',
+  'none',
+  `the values are more than ${VALUES_BYTES_MAX} bytes together; ask for less at a time`,
+);
+
+/** As `gather`, of values or rows: too many bytes of them are an error. */
+export function gatherValues<T extends Uint8Array | undefined>(
+  call: Call,
+  keys: readonly ByteString[],
+  ask: Parameters<typeof gather<T>>[2],
+  then: (results: readonly T[]) => void,
+): void {
+  let bytes = 0;
+  const counting: typeof ask = (key, index, done) =>
+    ask(key, index, (error, value) => {
+      bytes += value?.length ?? 0;
+      done(bytes > VALUES_BYTES_MAX ? ERROR_TOO_MANY_VALUES : error, value);
+    });
+  gather(call, keys, counting, then);
+}
+
+/**
+ * The reply for a command of which some parts failed. If none was applied, nor was the command; if some
+ * were, nobody can say it was or it was not: `UNKNOWN`.
+ */
+export function errorOfParts(errors: readonly CodedError[], ended: number, partCount: number): ErrorReply {
+  const unknown = errors.find((error) => error.outcome === 'unknown');
+  const first = unknown ?? errors[0]!;
+  const applied = ended - errors.length;
+  if (first.outcome === 'none' || (unknown === undefined && applied === 0)) return replyOfError(first);
+  return new ErrorReply(
+    'UNKNOWN',
+    `${applied} of ${partCount} keys are done, the others are not, or may be: ${first.message}; read the keys to know`,
+  );
+}

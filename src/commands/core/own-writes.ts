@@ -1,0 +1,94 @@
+/**
+ * The values that a connection wrote last, for `CLIENT TRACKING ON NOLOOP`: it knows them, and is not told of them.
+ *
+ * Of commands whose outcome the client cannot know (APPEND, transactions, scripts) nothing is kept: it is told of these.
+ */
+
+import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import type { RequestOptions } from '../../node/api/api.ts';
+import { ErrorReply, OK, type RespValue } from '../../resp/value.ts';
+import type { KeyMode } from './pipeline-order.ts';
+
+/** What of a command tells what it reads and writes: a `Command` has it. */
+export interface CommandTraits {
+  readonly fullName: string;
+  readonly spec: { readonly group: string };
+  readonly flags: ReadonlySet<string>;
+}
+
+/** A command that runs: a `Call`, as much of it as matters to who keeps values. */
+export interface TrackedCall {
+  readonly command: CommandTraits;
+  readonly mode: KeyMode;
+  readonly args: readonly Uint8Array[];
+  readonly keys: readonly ByteString[];
+  readonly requestOptions: RequestOptions;
+  readonly context: { readonly table: { readonly all: readonly CommandTraits[] } };
+}
+
+/** Keys that are remembered; the oldest make room. */
+const keysMax = 1024;
+/** A larger value is not. */
+const valueBytesMax = 16 * 1024;
+
+export class OwnWrites {
+  /** Null: deleted. */
+  readonly #values: Map<ByteString, Uint8Array | null> = new Map();
+
+  get(key: ByteString): Uint8Array | null | undefined {
+    return this.#values.get(key);
+  }
+
+  forget(key: ByteString): void {
+    this.#values.delete(key);
+  }
+
+  clear(): void {
+    this.#values.clear();
+  }
+
+  /** A command that may have written was answered. */
+  note({ command, args, keys }: TrackedCall, reply: RespValue | undefined): void {
+    for (const [at, key] of keys.entries()) {
+      this.#values.delete(key);
+      const value = written(command.fullName, args, at, reply);
+      if (value === undefined || (value !== null && value.length > valueBytesMax)) continue;
+      if (this.#values.size >= keysMax) this.#values.delete(this.#values.keys().next().value!);
+      this.#values.set(key, value);
+    }
+  }
+}
+
+/** What a key holds after a command, as far as who sent it can know; null for nothing. */
+function written(
+  name: string,
+  args: readonly Uint8Array[],
+  at: number,
+  reply: RespValue | undefined,
+): Uint8Array | null | undefined {
+  if (reply === undefined || reply instanceof ErrorReply) return undefined;
+  switch (name) {
+    case 'set':
+      return reply === OK ? args[2] : undefined;
+    case 'getset':
+      return args[2];
+    case 'setex':
+    case 'psetex':
+      return args[3];
+    case 'mset':
+      return args[at * 2 + 2];
+    case 'incr':
+    case 'incrby':
+    case 'decr':
+    case 'decrby':
+      return bytesOf(String(reply));
+    case 'incrbyfloat':
+      return reply instanceof Uint8Array ? reply : undefined;
+    case 'del':
+    case 'unlink':
+    case 'getdel':
+      return null;
+    default:
+      return undefined;
+  }
+}

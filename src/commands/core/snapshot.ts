@@ -1,0 +1,108 @@
+/**
+ * Reads several keys of one slot as of one moment.
+ *
+ * The command normally runs as a program at the slot's coordinator, in the same queue as the transactions that change its keys. With
+ * R=1 a replica answers from its own rows instead: it stores a transaction in one batch, so it holds all of it or none.
+ *
+ * Where the program cannot run or fails, the keys are read one by one, so the command is as available as GET. For linearizable keys
+ * that result counts only if their versions were the same before and after: a double collect (Afek et al. 1993).
+ */
+
+import { type ByteString, equalBytes } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import { ErrorReply, type RespValue } from '../../resp/value.ts';
+import { sendProgram } from '../transactions/commands.ts';
+import type { Call, Handler } from './command.ts';
+import { GROUP_KEYS_MAX, isLed, isOneGroup, policyOf } from './key-groups.ts';
+import { gather, performWith, silent } from './node-requests.ts';
+
+/** Double collects before the command gives up. */
+const attemptsMax = 4;
+const errorChanging = new CodedError(
+  'overloaded',
+  'none',
+  `the keys kept changing while they were read one by one, so there is no snapshot of them; name at most ${GROUP_KEYS_MAX} keys of one policy`,
+);
+
+/**
+ * Answers a read-only call whose keys lie in one slot.
+ * @param byKey the command's handler, which reads each key on its own
+ */
+export function readSnapshot(call: Call, byKey: Handler): void {
+  const { keys, node } = call;
+  if (isReadHere(call, keys)) byKey(call);
+  else if (keys.length > GROUP_KEYS_MAX || !isOneGroup(call) || !node.takesPrograms(call.key))
+    readValidated(call, byKey);
+  else {
+    // A program does not report when values expire, and a client that caches them must be notified of that.
+    if (call.session.tracking !== undefined) for (const key of keys) node.read(key, silent(call), () => {});
+    sendProgram([call], (error, replies) => {
+      // A coordinator of an earlier release answers UNKNOWN to a read of which only some keys failed.
+      const [reply] = replies;
+      if (error !== undefined || (reply instanceof ErrorReply && reply.code === 'UNKNOWN'))
+        readValidated(call, byKey);
+      else {
+        countLookups(call, reply!);
+        call.reply(reply!);
+      }
+    });
+  }
+}
+
+/** Returns true if this node reads all keys synchronously from its own rows, so that no write can come between them. */
+export function isReadHere(call: Call, keys: readonly ByteString[]): boolean {
+  const { node } = call;
+  const isAlone = node.table.members.length === 1;
+  const options = silent(call);
+  return keys.every((key) => {
+    if (!isAlone && (policyOf(call, key).r > 1 || isLed(call, key))) return false;
+    let isAnswered = false;
+    node.read(key, options, (error) => {
+      isAnswered = error === undefined;
+    });
+    return isAnswered;
+  });
+}
+
+/** A program keeps no statistics. The replies of MGET and EXISTS show how many keys were found. */
+function countLookups({ command, context: { statistics }, keys }: Call, reply: RespValue): void {
+  let hits: number;
+  if (command.fullName === 'mget' && Array.isArray(reply))
+    hits = reply.filter((value) => value !== null).length;
+  else if (command.spec.group === 'generic' && typeof reply === 'number') hits = reply;
+  else return;
+  statistics.keyspaceHits += hits;
+  statistics.keyspaceMisses += keys.length - hits;
+}
+
+/** Reads key by key, and repeats that until no linearizable key changed meanwhile. */
+function readValidated(call: Call, byKey: Handler): void {
+  const led = [...new Set(call.keys)].filter((key) => isLed(call, key));
+  if (led.length < 2) {
+    performWith(call, byKey, (reply) => call.reply(reply));
+    return;
+  }
+  const collect = (then: (contexts: readonly Uint8Array[]) => void): void =>
+    gather<Uint8Array>(
+      call,
+      led,
+      (key, _, done) =>
+        call.data.readVersions(key, call.requestOptions, (error, read) =>
+          done(error, read?.context as Uint8Array),
+        ),
+      then,
+    );
+  const attempt = (before: readonly Uint8Array[], left: number): void =>
+    performWith(call, byKey, (reply) => {
+      if (reply instanceof ErrorReply) {
+        call.reply(reply);
+        return;
+      }
+      collect((after) => {
+        if (after.every((context, at) => equalBytes(context, before[at]!))) call.reply(reply);
+        else if (left > 1) attempt(after, left - 1);
+        else call.fail(errorChanging);
+      });
+    });
+  collect((before) => attempt(before, attemptsMax));
+}

@@ -1,0 +1,96 @@
+/**
+ * Listener: the subscriptions of one connection, and how messages are written to it.
+ */
+
+import { type ByteString, ByteWriter, byteString, bytesOf } from '../../base/bytes.ts';
+import {
+  type Message,
+  type PubSubApi,
+  type Subscriber,
+  TOPIC_CHANNEL,
+  TOPIC_PATTERN,
+  TOPIC_SHARD,
+  type TopicKind,
+} from '../../node/api/pubsub.ts';
+import { encodeReply } from '../../resp/encoder.ts';
+import { PushReply } from '../../resp/value.ts';
+import type { Account } from '../../users/account.ts';
+import { MessageOrder } from './message-order.ts';
+
+/** What a message is called, by the kind of the subscription. */
+const messageWords: readonly string[] = ['message', 'pmessage', 'smessage'];
+
+/** What it needs of its session. */
+export interface ListenerOutput {
+  readonly protocol: 2 | 3;
+  readonly account: Account;
+  readonly link: { push(message: Uint8Array): void };
+}
+
+export class Listener implements Subscriber {
+  readonly #pubsub: PubSubApi;
+  readonly #session: ListenerOutput;
+  /** By kind. */
+  readonly names: readonly Set<ByteString>[] = [new Set(), new Set(), new Set()];
+  readonly order: MessageOrder;
+
+  constructor(pubsub: PubSubApi, session: ListenerOutput) {
+    this.#pubsub = pubsub;
+    this.#session = session;
+    this.order = new MessageOrder((bytes) => session.link.push(bytes));
+  }
+
+  /** Subscriptions of all kinds. */
+  get size(): number {
+    return this.names.reduce((sum, { size }) => sum + size, 0);
+  }
+
+  /** What replies tell of a kind: channels and patterns are counted together. */
+  countOf(kind: TopicKind): number {
+    if (kind === TOPIC_SHARD) return this.names[TOPIC_SHARD]!.size;
+    return this.names[TOPIC_CHANNEL]!.size + this.names[TOPIC_PATTERN]!.size;
+  }
+
+  take(message: Message): void {
+    const { protocol, link, account } = this.#session;
+    if (!mayHear(account, message)) return;
+    let bytes = message.encoded[protocol];
+    if (bytes === undefined) {
+      bytes = encode(message, protocol);
+      message.encoded[protocol] = bytes;
+    }
+    if (!this.order.isHolding) link.push(bytes);
+    else this.order.hold(pushOf({ ...message, payload: new Uint8Array(message.payload) }), bytes);
+  }
+
+  /** Ends all subscriptions. */
+  end(): void {
+    for (const kind of [TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD] as const) {
+      this.#pubsub.unsubscribe(kind, this.names[kind]!, this);
+      this.names[kind]!.clear();
+    }
+  }
+}
+
+const eventOfKey = /^__key(space|event)@\d+__:/;
+
+/** Events of keys are for whoever may do something with the key; it stands in the channel, or is the message. */
+export function mayHear({ rights }: Account, { channel, payload }: Message): boolean {
+  if (rights === undefined) return true;
+  const [head, kind] = eventOfKey.exec(channel) ?? [];
+  if (head === undefined) return true;
+  return rights.showsKey(kind === 'space' ? channel.slice(head.length) : byteString(payload));
+}
+
+function pushOf({ kind, name, channel, payload }: Message): PushReply {
+  const names = kind === TOPIC_PATTERN ? [bytesOf(name), bytesOf(channel)] : [bytesOf(channel)];
+  return new PushReply([messageWords[kind]!, ...names, payload]);
+}
+
+/** The bytes of a message, of its own memory: they are sent to many, and may wait for some. */
+function encode(message: Message, protocol: 2 | 3): Uint8Array {
+  const { name, channel, payload } = message;
+  const writer = new ByteWriter(name.length + channel.length + payload.length + 80);
+  encodeReply(writer, pushOf(message), protocol);
+  return writer.view();
+}

@@ -1,0 +1,124 @@
+/**
+ * DUMP and RESTORE: values in the format of Redis, so that they can be taken from one to the other. MIGRATE of a Redis sends RESTORE, one
+ * of a Redis Cluster RESTORE-ASKING, which is the same.
+ */
+
+import type { CodedError } from '../../base/errors.ts';
+import type { RespValue } from '../../resp/value.ts';
+import { OK } from '../../resp/value.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { KIND_STRING } from '../../rows/row.ts';
+import { clampedIntegerOf, EXPIRE_AT_MAX, isWord, refuse, syntaxError } from '../core/arguments.ts';
+import { writingAny } from '../core/collections.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+import { CommandError, errorReply } from '../core/error-replies.ts';
+import { readContent, silent } from '../core/node-requests.ts';
+import { replaceAll } from '../sets/commands.ts';
+import { openDump, RdbError, RdbReader } from './rdb.ts';
+import { ANY_SERVER, type DumpTarget, dumpTargetOf } from './target.ts';
+import { dumpOfCollection, dumpOfString, readValue } from './values.ts';
+
+const errorBusy = errorReply('BUSYKEY Target key name already exists.');
+const errorTtl = errorReply('ERR Invalid TTL value, must be >= 0');
+const errorIdleTime = errorReply('ERR Invalid IDLETIME value, must be >= 0');
+const errorFrequency = errorReply('ERR Invalid FREQ value, must be >= 0 and <= 255');
+const errorPayload = errorReply('ERR DUMP payload version or checksum are wrong');
+const errorFormat = errorReply('ERR Bad data format');
+const errorVersion = errorReply('ERR invalid server version; give it as INFO reports it, such as 9.1.0');
+/** What a small payload may grow to when it is unpacked. */
+const unpackedBytesMax = 64 * 1024 * 1024;
+
+export function dumpOf(content: Uint8Array | Collection, target: DumpTarget = ANY_SERVER): Uint8Array {
+  return content instanceof Uint8Array ? dumpOfString(content) : dumpOfCollection(content, target);
+}
+
+function dump(call: Call, target: DumpTarget): void {
+  readContent(call, (content) => {
+    try {
+      call.reply(content === undefined ? null : dumpOf(content, target));
+    } catch (error) {
+      // The read may have completed after the handler returned, where the dispatcher catches no refusal.
+      if (!(error instanceof CommandError)) throw error;
+      call.reply(error.reply);
+    }
+  });
+}
+
+/** The server that DURE.DUMP names. */
+function targetOf(call: Call): DumpTarget {
+  const server = call.text(2).toLowerCase();
+  if (server !== 'redis' && server !== 'valkey') return syntaxError();
+  return dumpTargetOf(server, call.text(3)) ?? refuse(errorVersion);
+}
+
+/** What follows the payload. How long a value was not used, and how often it was, says nothing here. */
+function optionsOf(args: readonly Uint8Array[]): { readonly replace: boolean; readonly isAbsolute: boolean } {
+  let replace = false;
+  let isAbsolute = false;
+  let used = '';
+  for (let at = 4; at < args.length; at++) {
+    const word = args[at]!;
+    const value = args[at + 1];
+    if (isWord(word, 'REPLACE')) replace = true;
+    else if (isWord(word, 'ABSTTL')) isAbsolute = true;
+    else if (isWord(word, 'IDLETIME') && value !== undefined && used !== 'FREQ') {
+      if (clampedIntegerOf(value) < 0) refuse(errorIdleTime);
+      used = 'IDLETIME';
+      at++;
+    } else if (isWord(word, 'FREQ') && value !== undefined && used !== 'IDLETIME') {
+      const frequency = clampedIntegerOf(value);
+      if (frequency < 0 || frequency > 255) refuse(errorFrequency);
+      used = 'FREQ';
+      at++;
+    } else syntaxError();
+  }
+  return { replace, isAbsolute };
+}
+
+function restore(call: Call, target: Collection): RespValue {
+  const { args, data } = call;
+  const { replace, isAbsolute } = optionsOf(args);
+  if (!replace && target.kind !== 0) refuse(errorBusy);
+  const ttl = clampedIntegerOf(args[2]!);
+  if (ttl < 0) refuse(errorTtl);
+  const { version, content } = openDump(args[3]!) ?? refuse(errorPayload);
+  const expireAt = ttl === 0 ? 0 : Math.min(isAbsolute ? ttl : data.wall() + ttl, EXPIRE_AT_MAX);
+  const isReplaced = target.kind !== 0;
+  let text: Uint8Array | undefined;
+  try {
+    text = readValue(version, new RdbReader(content, unpackedBytesMax), (kind) => {
+      replaceAll(target, kind);
+      return target;
+    });
+  } catch (error) {
+    if (error instanceof RdbError) refuse(errorFormat);
+    throw error;
+  }
+  if (expireAt !== 0 && expireAt <= data.wall()) {
+    if (target.kind !== 0) target.clear();
+  } else if (text === undefined) {
+    if (expireAt !== 0) target.expireAt = expireAt;
+    // What was there is deleted first: the key is new in any case.
+    if (isReplaced) data.tell(call.key, 'new');
+  } else writeString(call, text, expireAt);
+  return OK;
+}
+
+/** Only in a program, which writes at once. */
+function writeString(call: Call, value: Uint8Array, expireAt: number): void {
+  const { data, key } = call;
+  let failure: CodedError | undefined;
+  data.write(key, { kind: KIND_STRING, value, expireAt }, silent(call), (error) => {
+    failure = error;
+  });
+  if (failure !== undefined) throw failure;
+  data.tell(key, 'new');
+  data.tell(key, 'restore');
+}
+
+export const DUMPS_HANDLERS: HandlerTable = {
+  dump: (call) => dump(call, ANY_SERVER),
+  'dure.dump': (call) => dump(call, targetOf(call)),
+  restore: writingAny((call, target) => restore(call, target!)),
+  'restore-asking': writingAny((call, target) => restore(call, target!)),
+};

@@ -1,0 +1,180 @@
+/**
+ * The forms in which Redis packs many short values into one string: listpacks, the ziplists that stood in their place before Redis 7, and
+ * sets of integers. What is read is read one by one, so that whoever has enough of it can stop.
+ *
+ * A value of a listpack is its kind and bytes, and behind them its length, by which Redis walks back. Numbers have the lowest byte first.
+ */
+
+import { ByteWriter, bytesOf } from '../../base/bytes.ts';
+import { RdbError, RdbReader } from './rdb.ts';
+import type { DumpTarget } from './target.ts';
+
+const end = 0xff;
+/** Total bytes and count. */
+const listpackHeaderBytes = 6;
+/** Total bytes, the place of the last value, and count. */
+const ziplistHeaderBytes = 10;
+
+function readerOf(bytes: Uint8Array, headerBytes: number): RdbReader {
+  const reader = new RdbReader(bytes, 0);
+  const total = reader.integer(4);
+  reader.raw(headerBytes - 4);
+  if (BigInt.asUintN(32, total) !== BigInt(bytes.length)) throw new RdbError('not as long as it says');
+  return reader;
+}
+
+function integer24(reader: RdbReader): bigint {
+  const low = BigInt.asUintN(16, reader.integer(2));
+  return reader.integer(1) * 0x1_0000n + low;
+}
+
+/** The size of the shortest back-length for an entry of `length` bytes. */
+function backBytesOf(length: number): number {
+  if (length < 0x80) return 1;
+  if (length < 0x4000) return 2;
+  if (length < 0x20_0000) return 3;
+  return length < 0x1000_0000 ? 4 : 5;
+}
+
+/**
+ * Entry lengths whose back-length has two forms. Servers before Redis 8.8 and Valkey 9.1 put a zero byte in front of the shortest form,
+ * and every server can walk only over the form that it writes.
+ */
+const boundaryLengths: readonly number[] = [2 ** 14 - 1, 2 ** 21 - 1, 2 ** 28 - 1];
+/** The encoding byte and the 32-bit length of a string of 4096 bytes or more. */
+const longTextHeadBytes = 5;
+
+/** Returns true if servers disagree on how this string is stored in a listpack. */
+export function hasTwoBackLengths(text: Uint8Array): boolean {
+  return boundaryLengths.includes(longTextHeadBytes + text.length);
+}
+
+/** The values of a listpack; integers as text. */
+export function* listpackValues(bytes: Uint8Array): Generator<Uint8Array> {
+  const reader = readerOf(bytes, listpackHeaderBytes);
+  for (let kind = reader.u8(); kind !== end; kind = reader.u8()) {
+    let headBytes = 1;
+    let value: Uint8Array | bigint;
+    if (kind < 0x80) value = BigInt(kind);
+    else if (kind < 0xc0) value = reader.raw(kind & 0x3f);
+    else if (kind < 0xe0) value = BigInt.asIntN(13, BigInt((kind & 0x1f) * 256 + reader.u8()));
+    else if (kind < 0xf0) {
+      headBytes = 2;
+      value = reader.raw((kind & 0x0f) * 256 + reader.u8());
+    } else if (kind === 0xf0) {
+      headBytes = longTextHeadBytes;
+      value = reader.raw(Number(BigInt.asUintN(32, reader.integer(4))));
+    } else if (kind === 0xf2) value = integer24(reader);
+    else if (kind <= 0xf4) value = reader.integer(kind === 0xf1 ? 2 : kind === 0xf3 ? 4 : 8);
+    else throw new RdbError('no value of a listpack');
+    const isText = value instanceof Uint8Array;
+    const length = isText ? headBytes + (value as Uint8Array).length : integerBytesOf(kind);
+    const [firstBackByte] = reader.raw(backBytesOf(length));
+    if (firstBackByte === 0 && boundaryLengths.includes(length)) reader.u8();
+    yield isText ? (value as Uint8Array) : bytesOf(value.toString());
+  }
+  if (!reader.isAtEnd) throw new RdbError('more behind the end');
+}
+
+function integerBytesOf(kind: number): number {
+  if (kind < 0x80) return 1;
+  if (kind < 0xe0) return 2;
+  return kind === 0xf4 ? 9 : kind - 0xf1 + 3;
+}
+
+/** The values of a ziplist; integers as text. */
+export function* ziplistValues(bytes: Uint8Array): Generator<Uint8Array> {
+  const reader = readerOf(bytes, ziplistHeaderBytes);
+  for (let before = reader.u8(); before !== end; before = reader.u8()) {
+    // The length of the value before.
+    if (before === 0xfe) reader.raw(4);
+    const kind = reader.u8();
+    if (kind < 0x40) yield reader.raw(kind);
+    else if (kind < 0x80) yield reader.raw((kind & 0x3f) * 256 + reader.u8());
+    else if (kind === 0x80) yield reader.raw(reader.raw(4).reduce((sum, byte) => sum * 256 + byte, 0));
+    else yield bytesOf(ziplistInteger(reader, kind).toString());
+  }
+  if (!reader.isAtEnd) throw new RdbError('more behind the end');
+}
+
+function ziplistInteger(reader: RdbReader, kind: number): bigint {
+  if (kind === 0xc0) return reader.integer(2);
+  if (kind === 0xd0) return reader.integer(4);
+  if (kind === 0xe0) return reader.integer(8);
+  if (kind === 0xf0) return integer24(reader);
+  if (kind === 0xfe) return reader.integer(1);
+  if (kind > 0xf0 && kind < 0xfe) return BigInt(kind - 0xf1);
+  throw new RdbError('no value of a ziplist');
+}
+
+/** The members of a set of integers, as text. */
+export function* intsetValues(bytes: Uint8Array): Generator<Uint8Array> {
+  const reader = new RdbReader(bytes, 0);
+  const byteCount = Number(reader.integer(4));
+  const count = Number(reader.integer(4));
+  if (![2, 4, 8].includes(byteCount) || bytes.length !== 8 + count * byteCount)
+    throw new RdbError('no set of integers');
+  for (let i = 0; i < count; i++) yield bytesOf(reader.integer(byteCount).toString());
+}
+
+/** Of integers beside those below 128, which are a byte alone: their kinds, and bytes that follow. */
+const integerKinds: readonly (readonly [kind: number, bytes: number])[] = [
+  [0xf1, 2],
+  [0xf2, 3],
+  [0xf3, 4],
+  [0xf4, 8],
+];
+
+export class ListpackWriter {
+  readonly #writer = new ByteWriter();
+  readonly #backLength: DumpTarget['backLength'];
+  #count = 0;
+
+  constructor(backLength: DumpTarget['backLength']) {
+    this.#backLength = backLength;
+    this.#writer.raw(new Uint8Array(listpackHeaderBytes));
+  }
+
+  #ended(from: number): void {
+    const length = this.#writer.length - from;
+    const padding = this.#backLength === 'long' && boundaryLengths.includes(length) ? 1 : 0;
+    // Seven bits a byte, the highest first; all but the first are marked.
+    for (let left = backBytesOf(length) + padding - 1, isFirst = true; left >= 0; left--, isFirst = false)
+      this.#writer.u8((Math.floor(length / 2 ** (7 * left)) & 0x7f) | (isFirst ? 0 : 0x80));
+    this.#count++;
+  }
+
+  /** A signed integer of 64 bits. */
+  integer(value: bigint): void {
+    const from = this.#writer.length;
+    if (value >= 0n && value < 0x80n) this.#writer.u8(Number(value));
+    else {
+      const [kind, byteCount] = integerKinds.find(([, bytes]) => BigInt.asIntN(bytes * 8, value) === value)!;
+      this.#writer.u8(kind);
+      for (let at = 0; at < byteCount; at++) this.#writer.u8(Number((value >> BigInt(8 * at)) & 0xffn));
+    }
+    this.#ended(from);
+  }
+
+  text(bytes: Uint8Array): void {
+    const { length } = bytes;
+    const from = this.#writer.length;
+    if (length < 0x40) this.#writer.u8(0x80 | length);
+    else if (length < 0x1000) this.#writer.u16(0xe000 | length);
+    else {
+      this.#writer.u8(0xf0);
+      for (let at = 0; at < 4; at++) this.#writer.u8(length >>> (8 * at));
+    }
+    this.#writer.raw(bytes);
+    this.#ended(from);
+  }
+
+  take(): Uint8Array {
+    this.#writer.u8(end);
+    const bytes = this.#writer.take();
+    const view = new DataView(bytes.buffer, bytes.byteOffset);
+    view.setUint32(0, bytes.length, true);
+    view.setUint16(4, Math.min(this.#count, 0xffff), true);
+    return bytes;
+  }
+}

@@ -1,0 +1,243 @@
+/**
+ * Streams in a dump. Entries stand in listpacks: behind the id of its first entry each has the fields of that, so that an entry with the same
+ * ones tells only its values, and ids as what is to be added to the first.
+ *
+ * ```
+ * count, deleted, number of fields, fields…, 0
+ * then for each entry: marks (1 deleted, 2 the same fields), ms, sequence, [number of fields, field,] value…, how many of these
+ * ```
+ */
+
+import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { parseInteger64 } from '../../resp/number.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { EXPIRE_AT_MAX } from '../core/arguments.ts';
+import { entriesUpTo } from '../streams/consumer-lag.ts';
+import {
+  type Entry,
+  ID_MAX,
+  ID_MIN,
+  idOf,
+  idParts,
+  READ_UNKNOWN,
+  Stream,
+  type StreamId,
+} from '../streams/data-model.ts';
+import { hasTwoBackLengths, ListpackWriter, listpackValues } from './listpack.ts';
+import { RdbError, type RdbReader, type RdbWriter } from './rdb.ts';
+import type { DumpTarget } from './target.ts';
+
+/** Forms of streams: of Redis 7.0, 7.2, 8.6 and 8.8. That of Redis 5 is 15. */
+const [form70, form72, form86, form88] = [19, 21, 26, 27] as const;
+/** The RDB version of Redis 7.0. */
+const version70 = 10;
+const entriesPerPack = 100;
+const [markDeleted, markSameFields] = [1n, 2n];
+const idBytes = 16;
+const u64Max = 2n ** 64n - 1n;
+
+function writeId(writer: RdbWriter, id: StreamId): void {
+  for (const part of idParts(id)) writer.length(part);
+}
+
+function packOf(
+  stream: Stream,
+  entries: readonly Entry[],
+  target: DumpTarget,
+  isCountText: boolean,
+): Uint8Array {
+  const pack = new ListpackWriter(target.backLength);
+  const [firstTime, firstSequence] = idParts(entries[0]!.id);
+  const shared = stream.fieldsOf(entries[0]!).filter((_, at) => at % 2 === 0);
+  const sharedText = shared.map((field) => byteString(field));
+  if (isCountText) pack.text(bytesOf(String(entries.length)));
+  else pack.integer(BigInt(entries.length));
+  for (const count of [0, shared.length]) pack.integer(BigInt(count));
+  for (const field of shared) pack.text(field);
+  pack.integer(0n);
+  for (const entry of entries) {
+    const pairs = stream.fieldsOf(entry);
+    const isSame =
+      pairs.length === 2 * shared.length &&
+      sharedText.every((field, at) => field === byteString(pairs[2 * at]!));
+    const [time, sequence] = idParts(entry.id);
+    pack.integer(isSame ? markSameFields : 0n);
+    pack.integer(BigInt.asIntN(64, time - firstTime));
+    pack.integer(BigInt.asIntN(64, sequence - firstSequence));
+    if (!isSame) pack.integer(BigInt(pairs.length / 2));
+    for (const [at, text] of pairs.entries()) if (!isSame || at % 2 === 1) pack.text(text);
+    pack.integer(BigInt(isSame ? 3 + shared.length : 4 + pairs.length));
+  }
+  return pack.take();
+}
+
+/**
+ * Writes a stream with its form, and returns the RDB version to seal it with.
+ *
+ * A string with two back-lengths crashes every server that expects the other one (`target.ts`). If the target is unknown, the payload
+ * has the long form, and two marks that older servers ignore and that make newer ones refuse it: Valkey 9 refuses RDB version 0, and Redis
+ * 8.8 refuses an entry count that is stored as text.
+ */
+export function writeStream(writer: RdbWriter, collection: Collection, target: DumpTarget): number {
+  const stream = new Stream(collection);
+  const entries = stream.range(ID_MIN, ID_MAX);
+  let version = version70;
+  writer.u8(form70);
+  writer.length(Math.ceil(entries.length / entriesPerPack));
+  for (let at = 0; at < entries.length; at += entriesPerPack) {
+    const some = entries.slice(at, at + entriesPerPack);
+    writer.text(some[0]!.id);
+    const isMarked = !target.isKnown && some.some((entry) => stream.fieldsOf(entry).some(hasTwoBackLengths));
+    if (isMarked) version = 0;
+    writer.string(packOf(stream, some, target, isMarked));
+  }
+  const { lastId, maxDeletedId, entriesAdded } = stream.facts;
+  writer.length(entries.length);
+  for (const id of [lastId, stream.firstId, maxDeletedId]) writeId(writer, id);
+  writer.length(entriesAdded);
+  const groups = stream.groups();
+  writer.length(groups.length);
+  for (const name of groups) writeGroup(writer, stream, name);
+  return version;
+}
+
+function writeGroup(writer: RdbWriter, stream: Stream, name: ByteString): void {
+  const { lastId, entriesRead } = stream.group(name)!;
+  writer.text(name);
+  writeId(writer, lastId);
+  writer.length(entriesRead === READ_UNKNOWN ? u64Max : entriesRead);
+  const pending = stream.pending(name);
+  writer.length(pending.length);
+  for (const { id, deliveredAt, deliveries } of pending) {
+    writer.rawText(id);
+    writer.time(deliveredAt);
+    writer.length(deliveries);
+  }
+  // Redis crashes on a pending entry without a consumer. One that was released at a Redis 8.8 gets the consumer with the empty name.
+  const consumers = new Set([...stream.consumers(name), ...pending.map(({ consumer }) => consumer)]);
+  writer.length(consumers.size);
+  for (const consumer of consumers) {
+    writer.text(consumer);
+    writer.time(stream.consumer(name, consumer)?.seenAt ?? 0);
+    const own = pending.filter((one) => one.consumer === consumer);
+    writer.length(own.length);
+    for (const { id } of own) writer.rawText(id);
+  }
+}
+
+function readId(reader: RdbReader): StreamId {
+  return idOf(reader.u64(), reader.u64());
+}
+
+/** Times and counts are kept in 48 bits. */
+function number48(value: bigint): number {
+  if (value < 0n) return 0;
+  return Number(value < BigInt(EXPIRE_AT_MAX) ? value : EXPIRE_AT_MAX);
+}
+
+function readPack(stream: Stream, first: Uint8Array, pack: Uint8Array): void {
+  if (first.length !== idBytes) throw new RdbError('no id');
+  const [firstTime, firstSequence] = idParts(byteString(first));
+  const values = listpackValues(pack);
+  const text = (): Uint8Array => {
+    const { value, done } = values.next();
+    if (done === true) throw new RdbError('cut off');
+    return value;
+  };
+  const integer = (): bigint => {
+    const value = parseInteger64(text());
+    if (value === undefined) throw new RdbError('no integer');
+    return value;
+  };
+  const count = (): number => {
+    const value = integer();
+    // A value of a listpack has two bytes at least.
+    if (value < 0n || value > BigInt(pack.length)) throw new RdbError('no count');
+    return Number(value);
+  };
+  let left = count();
+  left += count();
+  const shared = Array.from({ length: count() }, text);
+  integer();
+  for (; left > 0; left--) {
+    const marks = integer();
+    const id = idOf(BigInt.asUintN(64, firstTime + integer()), BigInt.asUintN(64, firstSequence + integer()));
+    const pairs =
+      (marks & markSameFields) !== 0n
+        ? shared.flatMap((field) => [field, text()])
+        : Array.from({ length: 2 * count() }, text);
+    integer();
+    if ((marks & markDeleted) !== 0n) continue;
+    // Two nodes may have given the same id.
+    stream.add(id, pairs, stream.range(id, id, 1).length > 0);
+  }
+  if (values.next().done !== true) throw new RdbError('more behind the end');
+}
+
+/** Reads a stream into an empty collection. @param form of which Redis */
+export function readStream(collection: Collection, reader: RdbReader, form: number): void {
+  const stream = new Stream(collection);
+  for (let left = reader.count(); left > 0; left--) readPack(stream, reader.string(), reader.string());
+  const { length } = stream;
+  if (reader.u64() !== BigInt(length)) throw new RdbError('another length');
+  const lastId = readId(reader);
+  let maxDeletedId = ID_MIN;
+  let entriesAdded = length;
+  if (form >= form70) {
+    // The first id is known.
+    readId(reader);
+    maxDeletedId = readId(reader);
+    entriesAdded = number48(reader.u64());
+  }
+  stream.facts = { lastId, maxDeletedId, entriesAdded };
+  for (let left = reader.count(); left > 0; left--) readGroup(stream, reader, form);
+  if (form >= form86) skipProducers(reader);
+}
+
+/** By what producers told their entries apart: how long and how many of them are kept, them, and two counters. */
+function skipProducers(reader: RdbReader): void {
+  const skip = (count: number): void => {
+    for (let left = count; left > 0; left--) reader.u64();
+  };
+  skip(2);
+  for (let producers = reader.count(); producers > 0; producers--) {
+    reader.string();
+    for (let entries = reader.count(); entries > 0; entries--) {
+      reader.string();
+      skip(2);
+    }
+  }
+  skip(2);
+}
+
+function readGroup(stream: Stream, reader: RdbReader, form: number): void {
+  const name = byteString(reader.string());
+  if (stream.group(name) !== undefined) throw new RdbError('twice the same group');
+  const lastId = readId(reader);
+  const counted = (read: bigint): number => (read === u64Max ? READ_UNKNOWN : number48(read));
+  // Redis did not count before 7.0.
+  const entriesRead = form >= form70 ? counted(reader.u64()) : entriesUpTo(stream, lastId);
+  stream.setGroup(name, { lastId, entriesRead });
+  const pending: Map<StreamId, { readonly deliveredAt: number; readonly deliveries: number }> = new Map();
+  for (let left = reader.count(); left > 0; left--) {
+    const id = byteString(reader.raw(idBytes));
+    pending.set(id, { deliveredAt: number48(reader.integer(8)), deliveries: number48(reader.u64()) });
+  }
+  const give = (consumer: ByteString): void => {
+    const id = byteString(reader.raw(idBytes));
+    const delivered = pending.get(id);
+    if (delivered === undefined) throw new RdbError('nobody was given it');
+    stream.setPending(name, { id, consumer, ...delivered });
+    pending.delete(id);
+  };
+  for (let left = reader.count(); left > 0; left--) {
+    const consumer = byteString(reader.string());
+    const seenAt = number48(reader.integer(8));
+    const activeAt = form >= form72 ? number48(reader.integer(8)) : seenAt;
+    stream.setConsumer(name, consumer, { seenAt, activeAt });
+    for (let own = reader.count(); own > 0; own--) give(consumer);
+  }
+  // What consumers gave back waits for another one.
+  if (form >= form88) for (let left = reader.count(); left > 0; left--) give('');
+  if (pending.size > 0) throw new RdbError('without a consumer');
+}

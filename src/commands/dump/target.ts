@@ -1,0 +1,34 @@
+/**
+ * The server that a dump is written for. One payload suits Redis and Valkey alike, with two exceptions:
+ *
+ * - Hash fields with an expiry: Redis 7.4 and Valkey 9 each added an encoding, and neither reads the other's.
+ * - Listpack entries of a boundary length (`listpack.ts`): Redis 8.8 and Valkey 9.1 shortened their back-length by one byte.
+ *   RESTORE does not validate listpacks by default, so a server accepts the other form and crashes when it reads the entry.
+ */
+
+export interface DumpTarget {
+  /** Whose encoding of field expiry the server reads; undefined if it has no field expiry. */
+  readonly fieldExpiry: 'redis' | 'valkey' | undefined;
+  /** The back-length of a listpack entry of a boundary length. */
+  readonly backLength: 'long' | 'short';
+  /** False for DUMP, whose payload may reach any server. */
+  readonly isKnown: boolean;
+}
+
+export const ANY_SERVER: DumpTarget = { fieldExpiry: 'redis', backLength: 'long', isKnown: false };
+
+/** @param version as the server reports it, such as `9.1.0`. @returns undefined if that is not a version */
+export function dumpTargetOf(server: 'redis' | 'valkey', version: string): DumpTarget | undefined {
+  const match = /^(\d+)\.(\d+)(?:\.\d+)?$/.exec(version);
+  if (match === null) return undefined;
+  const [major, minor] = [Number(match[1]), Number(match[2])];
+  const isAtLeast = (leastMajor: number, leastMinor: number): boolean =>
+    major > leastMajor || (major === leastMajor && minor >= leastMinor);
+  const hasFieldExpiry = server === 'redis' ? isAtLeast(7, 4) : isAtLeast(9, 0);
+  const isShort = server === 'redis' ? isAtLeast(8, 8) : isAtLeast(9, 1);
+  return {
+    fieldExpiry: hasFieldExpiry ? server : undefined,
+    backLength: isShort ? 'short' : 'long',
+    isKnown: true,
+  };
+}

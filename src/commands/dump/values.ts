@@ -1,0 +1,261 @@
+/**
+ * Values as DUMP gives them and RESTORE takes them: a byte for the form, the value, a footer (`rdb.ts`). Redis has many forms, by what a
+ * value was in its memory; all are read that Redis 5 to 8.8 and Valkey write, but for kinds of values that are not known here. Written is the plainest of each kind, which Redis 5 reads too; streams
+ * and hashes with fields that expire need later ones.
+ */
+
+import { byteString } from '../../base/bytes.ts';
+import { parseDouble, parseInteger64 } from '../../resp/number.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
+import { EXPIRE_AT_MAX, refuse } from '../core/arguments.ts';
+import { errorReply } from '../core/error-replies.ts';
+import { push } from '../lists/commands.ts';
+import { scoreOf, setScore } from '../sorted-sets/score-order.ts';
+import { intsetValues, listpackValues, ziplistValues } from './listpack.ts';
+import { RdbError, type RdbReader, RdbWriter, VERSION_VALKEY } from './rdb.ts';
+import { readStream, writeStream } from './streams.ts';
+import type { DumpTarget } from './target.ts';
+
+/** Versions of the format that are written: of Redis 5 to 6.2, and of 7.4. */
+const [versionPlain, versionFieldExpiry] = [9, 12];
+/** The forms that are written. */
+const [formString, formList, formSet, formHash, formSortedSet, formStream, formExpiringHash] = [
+  ...[0, 1, 2, 4, 5],
+  ...[19, 24],
+] as [number, number, number, number, number, number, number];
+/** A hash with field expiry in Valkey 9. Redis uses the same number for another form. */
+const formExpiringHashOfValkey = 22;
+
+const errorNoFieldExpiry = errorReply(
+  'ERR the hash has fields that expire, which needs Redis 7.4 or Valkey 9.0; remove their expiry with HPERSIST first',
+);
+const noBytes = new Uint8Array(0);
+
+export function dumpOfString(value: Uint8Array): Uint8Array {
+  const writer = new RdbWriter(value.length + 10);
+  writer.u8(formString);
+  writer.string(value);
+  return writer.sealed(versionPlain);
+}
+
+/** @param collection one that is there */
+export function dumpOfCollection(collection: Collection, target: DumpTarget): Uint8Array {
+  const writer = new RdbWriter(collection.bytes);
+  switch (collection.kind) {
+    case KIND_LIST:
+      writer.u8(formList);
+      writer.length(collection.size);
+      for (const name of collection.names()) writer.string(collection.get(name)!.value);
+      break;
+    case KIND_SET:
+      writer.u8(formSet);
+      writer.length(collection.size);
+      for (const member of collection.names()) writer.text(member);
+      break;
+    case KIND_SORTED_SET:
+      writer.u8(formSortedSet);
+      writer.length(collection.size);
+      for (const member of collection.names()) {
+        writer.text(member);
+        writer.f64(scoreOf(collection, member)!);
+      }
+      break;
+    case KIND_STREAM:
+      return writer.sealed(writeStream(writer, collection, target));
+    default:
+      return dumpOfHash(writer, collection, target);
+  }
+  return writer.sealed(versionPlain);
+}
+
+function dumpOfHash(writer: RdbWriter, hash: Collection, { fieldExpiry }: DumpTarget): Uint8Array {
+  const fields = hash.names().map((field) => ({ field, ...hash.get(field)! }));
+  const first = fields.reduce((least, { expireAt }) => Math.min(least, expireAt || Infinity), Infinity);
+  const expiry = first === Infinity ? 'none' : (fieldExpiry ?? refuse(errorNoFieldExpiry));
+  writer.u8({ none: formHash, redis: formExpiringHash, valkey: formExpiringHashOfValkey }[expiry]);
+  if (expiry === 'redis') writer.time(first);
+  writer.length(fields.length);
+  for (const { field, value, expireAt } of fields) {
+    // Relative to the earliest expiry, plus 1; 0 is never.
+    if (expiry === 'redis') writer.length(expireAt === 0 ? 0 : expireAt - first + 1);
+    writer.text(field);
+    writer.string(value);
+    if (expiry === 'valkey') writer.time(expireAt === 0 ? -1 : expireAt);
+  }
+  return writer.sealed({ none: versionPlain, redis: versionFieldExpiry, valkey: VERSION_VALKEY }[expiry]);
+}
+
+/** Strings one after the other, behind their number. */
+function* counted(reader: RdbReader, perValue = 1): Generator<Uint8Array> {
+  for (let left = reader.count() * perValue; left > 0; left--) yield reader.string();
+}
+
+/** @param isPlain each node says whether it is one value */
+function* ofNodes(reader: RdbReader, isPlain: boolean): Generator<Uint8Array> {
+  for (let left = reader.count(); left > 0; left--) {
+    const isOneValue = isPlain && reader.u64() === 1n;
+    const node = reader.string();
+    if (isOneValue) yield node;
+    else yield* isPlain ? listpackValues(node) : ziplistValues(node);
+  }
+}
+
+function next(values: Iterator<Uint8Array>): Uint8Array {
+  const { value, done } = values.next();
+  if (done === true) throw new RdbError('cut off');
+  return value;
+}
+
+function time(value: bigint): number {
+  return Number(value < BigInt(EXPIRE_AT_MAX) ? value : EXPIRE_AT_MAX);
+}
+
+function add(collection: Collection, name: Uint8Array, value: Uint8Array, expireAt = 0): void {
+  const text = byteString(name);
+  if (collection.get(text) !== undefined) throw new RdbError('twice the same');
+  collection.set(text, value, expireAt);
+}
+
+/** A member and its score as text, one after the other. */
+function addScored(collection: Collection, values: Iterable<Uint8Array>): void {
+  const iterator = values[Symbol.iterator]();
+  for (let member = iterator.next(); member.done !== true; member = iterator.next()) {
+    const score = parseDouble(byteString(next(iterator)));
+    addScore(collection, member.value, score ?? Number.NaN);
+  }
+}
+
+function addScore(collection: Collection, member: Uint8Array, score: number): void {
+  const name = byteString(member);
+  if (Number.isNaN(score) || collection.get(name) !== undefined) throw new RdbError('no sorted set');
+  setScore(collection, name, score);
+}
+
+function addFields(collection: Collection, values: Iterable<Uint8Array>): void {
+  const iterator = values[Symbol.iterator]();
+  for (let field = iterator.next(); field.done !== true; field = iterator.next())
+    add(collection, field.value, next(iterator));
+}
+
+/** A score as text behind its length, of which the last three say what no text does. */
+function textScore(reader: RdbReader): number {
+  const length = reader.u8();
+  if (length < 253) return parseDouble(byteString(reader.raw(length))) ?? Number.NaN;
+  return length === 253 ? Number.NaN : length === 254 ? Infinity : -Infinity;
+}
+
+/** @param first when the first field expires: the times of all are told from there on, plus 1 */
+function addExpiring(hash: Collection, reader: RdbReader, first: bigint): void {
+  for (let left = reader.count(); left > 0; left--) {
+    const after = reader.u64();
+    const expireAt = after === 0n ? 0 : time(after + first - 1n);
+    add(hash, reader.string(), reader.string(), expireAt);
+  }
+}
+
+/** Field, value, time of expiry. */
+function addExpiringPacked(hash: Collection, reader: RdbReader): void {
+  const values = listpackValues(reader.string());
+  for (let field = values.next(); field.done !== true; field = values.next()) {
+    const value = next(values);
+    const expireAt = parseInteger64(next(values));
+    if (expireAt === undefined) throw new RdbError('no time');
+    add(hash, field.value, value, time(expireAt));
+  }
+}
+
+/** Of Valkey 9: each with its own time, or -1. */
+function addExpiringOfValkey(hash: Collection, reader: RdbReader): void {
+  for (let left = reader.count(); left > 0; left--) {
+    const [field, value, expireAt] = [reader.string(), reader.string(), reader.integer(8)];
+    add(hash, field, value, expireAt < 0n ? 0 : time(expireAt));
+  }
+}
+
+function pushAll(list: Collection, values: Iterable<Uint8Array>): void {
+  for (const value of values) push(list, 'right', [value]);
+}
+
+function addMembers(set: Collection, values: Iterable<Uint8Array>): void {
+  for (const member of values) add(set, member, noBytes);
+}
+
+function addEachScore(set: Collection, reader: RdbReader, score: () => number): void {
+  for (let left = reader.count(); left > 0; left--) addScore(set, reader.string(), score());
+}
+
+/** Reads a value into an empty collection. */
+type Read = (into: Collection, reader: RdbReader) => void;
+
+interface Form {
+  readonly kind: number;
+  readonly read: Read;
+}
+
+const hashOfValkey: Form = { kind: KIND_HASH, read: addExpiringOfValkey };
+
+/** What Redis writes of each kind, by form. */
+const forms: ReadonlyMap<number, Form> = new Map(
+  (
+    [
+      [KIND_LIST, formList, (list, reader) => pushAll(list, counted(reader))],
+      [KIND_LIST, 10, (list, reader) => pushAll(list, ziplistValues(reader.string()))],
+      [KIND_LIST, 14, (list, reader) => pushAll(list, ofNodes(reader, false))],
+      [KIND_LIST, 18, (list, reader) => pushAll(list, ofNodes(reader, true))],
+      [KIND_SET, formSet, (set, reader) => addMembers(set, counted(reader))],
+      [KIND_SET, 11, (set, reader) => addMembers(set, intsetValues(reader.string()))],
+      [KIND_SET, 20, (set, reader) => addMembers(set, listpackValues(reader.string()))],
+      [KIND_SORTED_SET, 3, (set, reader) => addEachScore(set, reader, () => textScore(reader))],
+      [KIND_SORTED_SET, formSortedSet, (set, reader) => addEachScore(set, reader, () => reader.f64())],
+      [KIND_SORTED_SET, 12, (set, reader) => addScored(set, ziplistValues(reader.string()))],
+      [KIND_SORTED_SET, 17, (set, reader) => addScored(set, listpackValues(reader.string()))],
+      [KIND_HASH, formHash, (hash, reader) => addFields(hash, counted(reader, 2))],
+      [KIND_HASH, 13, (hash, reader) => addFields(hash, ziplistValues(reader.string()))],
+      [KIND_HASH, 16, (hash, reader) => addFields(hash, listpackValues(reader.string()))],
+      [KIND_HASH, 22, (hash, reader) => addExpiring(hash, reader, 1n)],
+      [KIND_HASH, 23, (hash, reader) => addExpiringPacked(hash, reader)],
+      [KIND_HASH, formExpiringHash, (hash, reader) => addExpiring(hash, reader, reader.integer(8))],
+      [
+        KIND_HASH,
+        25,
+        (hash, reader) => {
+          // When the first field expires: each says it itself.
+          reader.integer(8);
+          addExpiringPacked(hash, reader);
+        },
+      ],
+      ...[15, formStream, 21, 26, 27].map(
+        (form) =>
+          [
+            KIND_STREAM,
+            form,
+            (into: Collection, reader: RdbReader) => readStream(into, reader, form),
+          ] as const,
+      ),
+    ] as readonly (readonly [kind: number, form: number, read: Read])[]
+  ).map(([kind, form, read]) => [form, { kind, read }]),
+);
+
+/**
+ * Reads a value behind its form.
+ * @param version of the dump
+ * @param begin is told the kind of a collection, and gives an empty one to fill
+ * @returns a string, or undefined for a collection
+ * @throws RdbError
+ */
+export function readValue(
+  version: number,
+  reader: RdbReader,
+  begin: (kind: number) => Collection,
+): Uint8Array | undefined {
+  const form = reader.u8();
+  if (form === formString) return reader.string();
+  const known =
+    version === VERSION_VALKEY && form === formExpiringHashOfValkey ? hashOfValkey : forms.get(form);
+  if (known === undefined) throw new RdbError('no form that is known');
+  const collection = begin(known.kind);
+  known.read(collection, reader);
+  if (collection.size === 0) throw new RdbError('empty');
+  return undefined;
+}

@@ -1,0 +1,204 @@
+/**
+ * Dure's own commands: all values of a key with their causal context, writes that say what they have seen, steps that are
+ * carried out as a whole, and the policy of a connection.
+ */
+
+import { assert } from '../../base/assert.ts';
+import { base64UrlOf, bytesOfBase64Url } from '../../base/base64.ts';
+import { type ByteString, byteString } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import { unpackWords } from '../../base/packed-words.ts';
+import { policyFromText, policyText } from '../../coordinator/policy-text.ts';
+import { MapReply, OK, SimpleString } from '../../resp/value.ts';
+import { CONTEXT_BYTES_MAX } from '../../rows/context.ts';
+import type { RowBody } from '../../rows/row.ts';
+import { BODY_TOMBSTONE, KIND_STRING } from '../../rows/row.ts';
+import {
+  EXPIRE_UNITS,
+  expireTimeError,
+  integerOf,
+  isWord,
+  positiveExpireAt,
+  refuse,
+  syntaxError,
+} from '../core/arguments.ts';
+import { readShown } from '../core/collection-json.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+import { errorReply } from '../core/error-replies.ts';
+import { COLLECTION_COMMANDS, STEP_WORDS, type Step, transact } from '../transactions/conditional-batch.ts';
+
+/** Letters of a context, four for three bytes. */
+const contextTextMax = Math.ceil((CONTEXT_BYTES_MAX * 4) / 3);
+
+const connectionDefault = new SimpleString('DEFAULT');
+
+function getVersions(call: Call): void {
+  const { statistics } = call.context;
+  readShown(call.data, call.key, call.requestOptions, (error, read) => {
+    if (error !== undefined || read === undefined) {
+      call.fail(error ?? new CodedError('unavailable', 'none', 'the read was answered with nothing'));
+      return;
+    }
+    if (read.versions.length === 0) statistics.keyspaceMisses++;
+    else statistics.keyspaceHits++;
+    const values = read.versions.map(({ value }) => value);
+    call.reply(
+      new MapReply([
+        // As text: what takes replies for UTF-8 would spoil it otherwise.
+        ['context', base64UrlOf(read.context)],
+        ['values', values],
+      ]),
+    );
+  });
+}
+
+/** A context as DURE.GET gives it. @throws CodedError `invalid` */
+function contextOf(text: Uint8Array): Uint8Array {
+  const isPossible = text.length > 0 && text.length <= contextTextMax;
+  const bytes = !isPossible ? undefined : bytesOfBase64Url(byteString(text));
+  if (bytes !== undefined) return bytes;
+  const message = 'the causal context is not one that DURE.GET gave; nothing was written; read the key again';
+  throw new CodedError('invalid', 'fail', message);
+}
+
+/** What stands after key and value: each option once, in any order. */
+function optionsOf(call: Call, first: number): { context: Uint8Array | undefined; expireAt: number } {
+  const { args } = call;
+  let context: Uint8Array | undefined;
+  let expireAt = 0;
+  for (let i = first; i < args.length; i += 2) {
+    const word = args[i]!;
+    const value = args[i + 1];
+    if (value === undefined) syntaxError();
+    if (isWord(word, 'CONTEXT') && context === undefined) {
+      context = value;
+      continue;
+    }
+    const unit = EXPIRE_UNITS.get(byteString(word).toUpperCase());
+    if (unit === undefined || expireAt !== 0 || first < 3) syntaxError();
+    expireAt = positiveExpireAt('dure.set', value, unit, call.data.wall());
+  }
+  return { context: context === undefined ? undefined : contextOf(context), expireAt };
+}
+
+function writeWith(call: Call, body: RowBody, context: Uint8Array | undefined): void {
+  const { requestOptions } = call;
+  const options = context === undefined ? requestOptions : { ...requestOptions, context };
+  call.data.write(call.key, body, options, (error, progress) => {
+    if (error !== undefined) {
+      call.fail(error);
+      return;
+    }
+    if (progress !== undefined) call.session.noteWrite(progress);
+    call.reply(OK);
+  });
+}
+
+function setVersion(call: Call): void {
+  const { context, expireAt } = optionsOf(call, 3);
+  const isPast = expireAt !== 0 && expireAt <= call.data.wall();
+  const body = isPast ? BODY_TOMBSTONE : { kind: KIND_STRING, value: call.args[2]!, expireAt };
+  writeWith(call, body, context);
+}
+
+/** It must have seen something: under `siblings` a delete that has not deletes nothing. */
+function deleteVersions(call: Call): void {
+  writeWith(call, BODY_TOMBSTONE, optionsOf(call, 2).context);
+}
+
+const errorStep = errorReply(
+  `ERR expected key, step and argument, again and again, with a step of ${STEP_WORDS.join(', ')}; nothing was done`,
+);
+const empty = new Uint8Array(0);
+
+/** @throws CommandError for one that makes no sense */
+function stepOf(key: ByteString, word: Uint8Array, argument: Uint8Array): Step {
+  const step = STEP_WORDS.find((each) => isWord(word, each));
+  switch (step) {
+    case undefined:
+      return refuse(errorStep);
+    case 'VERSION':
+      return { key, word: step, argument: contextOf(argument) };
+    case 'INCRBY':
+      integerOf(argument);
+      return { key, word: step, argument };
+    case 'PEXPIRE':
+      if (integerOf(argument) <= 0) refuse(expireTimeError('dure.transact'));
+      return { key, word: step, argument };
+    case 'COMMAND': {
+      const [name = empty] = unpackWords(argument);
+      if (!COLLECTION_COMMANDS.has(byteString(name))) refuse(errorStep);
+      return { key, word: step, argument };
+    }
+    case 'SET':
+    case 'VALUE':
+      return { key, word: step, argument };
+    default:
+      return argument.length === 0 ? { key, word: step, argument: empty } : refuse(errorStep);
+  }
+}
+
+function transactSteps(call: Call): void {
+  const { args, keys, node, requestOptions, session } = call;
+  if (args.length % 3 !== 1) refuse(errorStep);
+  const steps = keys.map((key, at) => stepOf(key, args[3 * at + 2]!, args[3 * at + 3]!));
+  transact(node, steps, requestOptions, (error, transacted, progress) => {
+    if (progress !== undefined) session.noteWrite(progress);
+    if (error !== undefined) call.fail(error);
+    else {
+      const { failed, results } = transacted!;
+      call.reply(
+        new MapReply([
+          ['failed', failed],
+          ['results', results],
+        ]),
+      );
+    }
+  });
+}
+
+function consistency(call: Call): void {
+  const { session, node, args } = call;
+  const text = args
+    .slice(1)
+    .map((word) => byteString(word))
+    .join(' ');
+  if (text === '') {
+    const { policy } = session.requestOptions;
+    call.reply(
+      policy === undefined ? connectionDefault : policyText(policy, node.topology.read.replicaCount),
+    );
+    return;
+  }
+  if (text.toUpperCase() === 'DEFAULT') {
+    const { policy: _, ...rest } = session.requestOptions;
+    session.requestOptions = rest;
+    call.reply(OK);
+    return;
+  }
+  try {
+    session.requestOptions = {
+      ...session.requestOptions,
+      policy: policyFromText(text, node.topology.read.replicaCount),
+    };
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    call.fail(error);
+    return;
+  }
+  call.reply(OK);
+}
+
+/** The dispatcher takes the prefix off: it never comes here. */
+function withPolicy(): void {
+  assert(false, 'DURE.WITH is executed by the dispatcher');
+}
+
+export const DURE_HANDLERS: HandlerTable = {
+  'dure.get': getVersions,
+  'dure.set': setVersion,
+  'dure.del': deleteVersions,
+  'dure.transact': transactSteps,
+  'dure.consistency': consistency,
+  'dure.with': withPolicy,
+};

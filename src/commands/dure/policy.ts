@@ -1,0 +1,75 @@
+/**
+ * DURE.POLICY: the policies of key prefixes, seen and changed while the cluster runs. What is set here holds on
+ * all nodes and is kept over restarts (`src/node/policies/policy-handler.ts`).
+ */
+
+import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { Policy } from '../../coordinator/policy.ts';
+import { policyFromText, policyText } from '../../coordinator/policy-text.ts';
+import type { PolicyEntry } from '../../node/api/api.ts';
+import { MapReply, type RespValue } from '../../resp/value.ts';
+import { databaseOf, databasePrefix, keyInDatabase } from '../../ring/databases.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+
+function shown(call: Call, { prefix, policy, origin, time }: PolicyEntry): RespValue {
+  return new MapReply([
+    ['prefix', bytesOf(keyInDatabase(prefix))],
+    ['policy', policyText(policy, call.node.topology.read.replicaCount)],
+    ['origin', origin],
+    ['set-at', time],
+  ]);
+}
+
+/** Those of the connection's database, and the default, unless the database has one of its own. */
+function list(call: Call): void {
+  const { database } = call.session;
+  const own = call.node.policies().filter(({ prefix }) => databaseOf(prefix) === database);
+  const isWhole = own.some(({ prefix }) => keyInDatabase(prefix) === '');
+  const entries = isWhole ? own : [...call.node.policies().filter(({ prefix }) => prefix === ''), ...own];
+  call.reply(entries.map((entry) => shown(call, entry)));
+}
+
+/** A prefix that was typed, as one of the database of the connection. */
+function prefixOf(call: Call): ByteString {
+  return databasePrefix(call.session.database) + call.text(2);
+}
+
+/** The rule by which keys with this beginning go, as far as no longer prefix is theirs. */
+function get(call: Call): void {
+  const text = prefixOf(call);
+  let found: PolicyEntry | undefined;
+  for (const entry of call.node.policies()) {
+    if (!text.startsWith(entry.prefix)) continue;
+    if (found === undefined || entry.prefix.length >= found.prefix.length) found = entry;
+  }
+  call.reply(shown(call, found!));
+}
+
+function change(call: Call, policy: Policy | undefined): void {
+  call.node.setPolicy(prefixOf(call), policy, (error, done) => {
+    if (error !== undefined || done === undefined) {
+      call.fail(error ?? new CodedError('unavailable', 'unknown', 'the change was answered with nothing'));
+      return;
+    }
+    const { acknowledged, missed } = done;
+    call.reply(
+      new MapReply([
+        ['acknowledged', acknowledged],
+        ['missed', missed],
+      ]),
+    );
+  });
+}
+
+function set(call: Call): void {
+  const words = call.args.slice(3).map((word) => byteString(word));
+  change(call, policyFromText(words.join(' '), call.node.topology.read.replicaCount));
+}
+
+export const POLICY_HANDLERS: HandlerTable = {
+  'dure.policy|list': list,
+  'dure.policy|get': get,
+  'dure.policy|set': set,
+  'dure.policy|unset': (call) => change(call, undefined),
+};

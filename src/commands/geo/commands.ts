@@ -1,0 +1,129 @@
+/**
+ * Places in sorted sets: GEOADD and what finds them. The score of a member is its place, see `geohash.ts`.
+ */
+
+import { byteString, bytesOf } from '../../base/bytes.ts';
+import { DoubleReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { KIND_SORTED_SET } from '../../rows/names.ts';
+import { isWord, syntaxError } from '../core/arguments.ts';
+import { expectKind, reading, readingAny, writingAny } from '../core/collections.ts';
+import type { Call, Handler, HandlerTable } from '../core/command.ts';
+import { type Addition, addMembers, storeScored } from '../sorted-sets/commands.ts';
+import { scoreOf } from '../sorted-sets/score-order.ts';
+import {
+  distanceBetween,
+  geohashOfScore,
+  type Position,
+  positionOfScore,
+  scoreOfPosition,
+} from './geohash.ts';
+import { type Found, positionOf, type Search, type SearchForm, searchOf, unitOf } from './search.ts';
+
+function additionOf(args: readonly Uint8Array[]): Addition {
+  const words = new Set<string>();
+  let from = 2;
+  for (; from < args.length; from++) {
+    const word = ['NX', 'XX', 'CH'].find((each) => isWord(args[from]!, each));
+    if (word === undefined) break;
+    words.add(word);
+  }
+  const count = (args.length - from) / 3;
+  if (count === 0 || !Number.isInteger(count) || (words.has('NX') && words.has('XX'))) syntaxError();
+  const members = Array.from({ length: count }, (_, index) => {
+    const at = from + 3 * index;
+    return {
+      score: scoreOfPosition(positionOf(args[at]!, args[at + 1]!)),
+      member: byteString(args[at + 2]!),
+    };
+  });
+  return { words, members };
+}
+
+function distanceReply(distance: number): RespValue {
+  return bytesOf(distance.toFixed(4));
+}
+
+/** In RESP2 with 17 places behind the point, as Redis prints them. */
+function positionReply({ session }: Call, { longitude, latitude }: Position): RespValue {
+  return [longitude, latitude].map((degrees) =>
+    session.protocol === 3 ? new DoubleReply(degrees) : bytesOf(degrees.toFixed(17).replace(/\.?0+$/, '')),
+  );
+}
+
+function geodist({ args }: Call, set: Collection): RespValue {
+  if (args.length > 5) syntaxError();
+  const unit = args.length === 5 ? unitOf(args[4]!) : 1;
+  expectKind(set, KIND_SORTED_SET);
+  const [a, b] = [args[2]!, args[3]!].map((member) => scoreOf(set, byteString(member)));
+  if (a === undefined || b === undefined) return null;
+  return distanceReply(distanceBetween(positionOfScore(a), positionOfScore(b)) / unit);
+}
+
+/** ZADD may have given any score, and an integer of a reply has 64 bits. */
+function hashReply(score: number): RespValue {
+  return Math.abs(score) < 2 ** 63 ? BigInt(Math.trunc(score)) : -(2n ** 63n);
+}
+
+function foundReply(call: Call, search: Search, found: Found): RespValue {
+  const { member, score, distance, position } = found;
+  const parts: RespValue[] = [bytesOf(member)];
+  if (search.withDistance) parts.push(distanceReply(distance));
+  if (search.withHash) parts.push(hashReply(score));
+  if (search.withPosition) parts.push(positionReply(call, position));
+  return parts.length === 1 ? parts[0]! : parts;
+}
+
+function found(form: SearchForm): Handler {
+  return readingAny((call, set) => {
+    expectKind(set!, KIND_SORTED_SET);
+    const search = searchOf(call, set!, form);
+    return search.run().map((one) => foundReply(call, search, one));
+  });
+}
+
+function stored(form: SearchForm): Handler {
+  return writingAny((call, first, second) => {
+    const [set, target] = form.stores === 'always' ? [second!, first!] : [first!, second!];
+    expectKind(set, KIND_SORTED_SET);
+    const search = searchOf(call, set, form);
+    const list = search.run();
+    return storeScored(
+      target,
+      search.storesDistance ? list.map(({ member, distance }) => ({ member, score: distance })) : list,
+    );
+  });
+}
+
+/** GEORADIUS writes only where it was told a second key. */
+function foundOrStored(from: 'place' | 'member'): Handler {
+  const [find, store] = [found({ from, stores: 'word' }), stored({ from, stores: 'word' })];
+  return (call) => (call.keys.length > 1 ? store(call) : find(call));
+}
+
+function ofEach(reply: (call: Call, score: number) => RespValue, missing: RespValue): Handler {
+  return reading(KIND_SORTED_SET, (call, set) =>
+    call.args.slice(2).map((member) => {
+      const score = scoreOf(set!, byteString(member));
+      return score === undefined ? missing : reply(call, score);
+    }),
+  );
+}
+
+export const GEO_HANDLERS: HandlerTable = {
+  geoadd: writingAny(({ args }, set) => {
+    const addition = additionOf(args);
+    expectKind(set!, KIND_SORTED_SET);
+    set!.kindNew = KIND_SORTED_SET;
+    return addMembers(set!, addition);
+  }),
+  geodist: readingAny((call, set) => geodist(call, set!)),
+  geohash: ofEach((_, score) => bytesOf(geohashOfScore(score)), null),
+  geopos: ofEach((call, score) => positionReply(call, positionOfScore(score)), NULL_ARRAY),
+  geosearch: found({ from: 'words', stores: 'never' }),
+  geosearchstore: stored({ from: 'words', stores: 'always' }),
+  georadius: foundOrStored('place'),
+  georadius_ro: found({ from: 'place', stores: 'never' }),
+  georadiusbymember: foundOrStored('member'),
+  georadiusbymember_ro: found({ from: 'member', stores: 'never' }),
+};

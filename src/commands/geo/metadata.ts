@@ -1,0 +1,170 @@
+/**
+ * Commands of places in sorted sets, as data; see `src/commands/core/command.ts` for what each field means.
+ */
+
+import type { CommandSpec, KeySpec } from '../core/command.ts';
+
+const inOneSlot = 'The keys must lie in one slot: give them a common `{tag}`.';
+const order =
+  'Without `ASC` or `DESC` members come in the order of their scores, and `ANY` takes the first of them that lie in the area.';
+
+/** Another key may be named, from this argument on. */
+function storesAfter(from: number): KeySpec {
+  const after = { words: ['STORE', 'STOREDIST'], from };
+  return { first: 1, last: 1, step: 1, after, flags: 'RO access; OW update; OW update' };
+}
+
+export const GEO_COMMANDS: readonly CommandSpec[] = [
+  {
+    name: 'geoadd',
+    arity: -5,
+    flags: 'write denyoom',
+    keys: { first: 1, last: 1, step: 1, flags: 'RW update' },
+    categories: 'write geo slow',
+    group: 'geo',
+    since: '3.2.0',
+    summary: 'Add one or more geospatial items in the geospatial index represented using a sorted set',
+    complexity: 'O(log(N)) for each item added, where N is the number of elements in the sorted set.',
+    syntax: 'key [condition=NX|XX] [change=CH] (data=longitude:double latitude:double member)...',
+    order: 'update',
+  },
+  {
+    name: 'geodist',
+    arity: -4,
+    flags: 'readonly',
+    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
+    categories: 'read geo slow',
+    group: 'geo',
+    since: '3.2.0',
+    summary: 'Returns the distance between two members of a geospatial index',
+    complexity: 'O(log(N))',
+    syntax: 'key member1 member2 [unit=M|KM|FT|MI]',
+    order: 'read',
+  },
+  {
+    name: 'geohash',
+    arity: -2,
+    flags: 'readonly',
+    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
+    categories: 'read geo slow',
+    group: 'geo',
+    since: '3.2.0',
+    summary: 'Returns members of a geospatial index as standard geohash strings',
+    complexity: 'O(log(N)) for each member requested, where N is the number of elements in the sorted set.',
+    syntax: 'key [member]...',
+    order: 'read',
+  },
+  {
+    name: 'geopos',
+    arity: -2,
+    flags: 'readonly',
+    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
+    categories: 'read geo slow',
+    group: 'geo',
+    since: '3.2.0',
+    summary: 'Returns longitude and latitude of members of a geospatial index',
+    complexity: 'O(N) where N is the number of members requested.',
+    syntax: 'key [member]...',
+    order: 'read',
+  },
+  {
+    name: 'geosearch',
+    arity: -7,
+    flags: 'readonly',
+    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
+    categories: 'read geo slow',
+    group: 'geo',
+    since: '6.2.0',
+    summary:
+      'Query a sorted set representing a geospatial index to fetch members inside an area of a box or a circle',
+    complexity:
+      'O(N+log(M)) where N is the number of elements in the grid-aligned bounding box area around the shape provided as the filter and M is the number of items inside the shape',
+    syntax:
+      'key (from=FROMMEMBER member|(fromlonlat=FROMLONLAT longitude:double latitude:double)) (by=(circle=(BYRADIUS radius:double) (unit=M|KM|FT|MI))|(box=(BYBOX width:double) height:double (unit=M|KM|FT|MI))) [order=ASC|DESC] [count-block=(COUNT count) [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]',
+    order: 'read',
+    differs: order,
+  },
+  {
+    name: 'geosearchstore',
+    arity: -8,
+    flags: 'write denyoom',
+    keys: { first: 1, last: 2, step: 1, flags: 'OW update; RO access' },
+    categories: 'write geo slow',
+    group: 'geo',
+    since: '6.2.0',
+    summary:
+      'Query a sorted set representing a geospatial index to fetch members inside an area of a box or a circle, and store the result in another key',
+    complexity:
+      'O(N+log(M)) where N is the number of elements in the grid-aligned bounding box area around the shape provided as the filter and M is the number of items inside the shape',
+    syntax:
+      'destination source (from=FROMMEMBER member|(fromlonlat=FROMLONLAT longitude:double latitude:double)) (by=(circle=(BYRADIUS radius:double) (unit=M|KM|FT|MI))|(box=(BYBOX width:double) height:double (unit=M|KM|FT|MI))) [order=ASC|DESC] [count-block=(COUNT count) [ANY]] [STOREDIST]',
+    order: 'update',
+    differs: `${inOneSlot} ${order}`,
+  },
+  {
+    name: 'georadius',
+    arity: -6,
+    flags: 'write denyoom movablekeys',
+    keys: storesAfter(6),
+    categories: 'write geo slow',
+    group: 'geo',
+    since: '3.2.0',
+    summary:
+      'Query a sorted set representing a geospatial index to fetch members matching a given maximum distance from a point',
+    complexity:
+      'O(N+log(M)) where N is the number of elements inside the bounding box of the circular area delimited by center and radius and M is the number of items inside the index.',
+    syntax:
+      'key longitude:double latitude:double radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count-block=(COUNT count) [ANY]] [order=ASC|DESC] [store=(storekey=STORE key)|(storedistkey=STOREDIST key)]',
+    order: 'update',
+    differs: `${inOneSlot} ${order}`,
+  },
+  {
+    name: 'georadius_ro',
+    arity: -6,
+    flags: 'readonly',
+    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
+    categories: 'read geo slow',
+    group: 'geo',
+    since: '3.2.10',
+    summary: 'A read-only variant for GEORADIUS',
+    complexity:
+      'O(N+log(M)) where N is the number of elements inside the bounding box of the circular area delimited by center and radius and M is the number of items inside the index.',
+    syntax:
+      'key longitude:double latitude:double radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count-block=(COUNT count) [ANY]] [order=ASC|DESC]',
+    order: 'read',
+    differs: order,
+  },
+  {
+    name: 'georadiusbymember',
+    arity: -5,
+    flags: 'write denyoom movablekeys',
+    keys: storesAfter(5),
+    categories: 'write geo slow',
+    group: 'geo',
+    since: '3.2.0',
+    summary:
+      'Query a sorted set representing a geospatial index to fetch members matching a given maximum distance from a member',
+    complexity:
+      'O(N+log(M)) where N is the number of elements inside the bounding box of the circular area delimited by center and radius and M is the number of items inside the index.',
+    syntax:
+      'key member radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count-block=(COUNT count) [ANY]] [order=ASC|DESC] [store=(storekey=STORE key)|(storedistkey=STOREDIST key)]',
+    order: 'update',
+    differs: `${inOneSlot} ${order}`,
+  },
+  {
+    name: 'georadiusbymember_ro',
+    arity: -5,
+    flags: 'readonly',
+    keys: { first: 1, last: 1, step: 1, flags: 'RO access' },
+    categories: 'read geo slow',
+    group: 'geo',
+    since: '3.2.10',
+    summary: 'A read-only variant for GEORADIUSBYMEMBER',
+    complexity:
+      'O(N+log(M)) where N is the number of elements inside the bounding box of the circular area delimited by center and radius and M is the number of items inside the index.',
+    syntax:
+      'key member radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count-block=(COUNT count) [ANY]] [order=ASC|DESC]',
+    order: 'read',
+    differs: order,
+  },
+];

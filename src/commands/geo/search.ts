@@ -1,0 +1,283 @@
+/**
+ * What GEOSEARCH, GEORADIUS and their like ask for, and what they find. Only members near the area are looked at, by their scores.
+ */
+
+import { byteString } from '../../base/bytes.ts';
+import { formatDouble, parseDouble } from '../../resp/number.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
+import type { Call } from '../core/command.ts';
+import { errorReply } from '../core/error-replies.ts';
+import { countWhile, type Scored, scoredBetween, scoreOf } from '../sorted-sets/score-order.ts';
+import {
+  distanceBetween,
+  distanceNorth,
+  LATITUDE_MAX,
+  LONGITUDE_MAX,
+  type Position,
+  positionOfScore,
+  scoresAround,
+} from './geohash.ts';
+
+const errorFloat = errorReply('ERR value is not a valid float');
+const errorUnit = errorReply('ERR unsupported unit provided. please use M, KM, FT, MI');
+const errorMember = errorReply('ERR could not decode requested zset member');
+const errorRadius = errorReply('ERR need numeric radius');
+const errorWidth = errorReply('ERR need numeric width');
+const errorHeight = errorReply('ERR need numeric height');
+const errorNegativeRadius = errorReply('ERR radius cannot be negative');
+const errorNegativeBox = errorReply('ERR height or width cannot be negative');
+const errorCount = errorReply('ERR COUNT must be > 0');
+const errorAny = errorReply('ERR the ANY argument requires COUNT argument');
+
+const metres: ReadonlyMap<string, number> = new Map([
+  ['M', 1],
+  ['KM', 1000],
+  ['FT', 0.3048],
+  ['MI', 1609.34],
+]);
+
+/** Which of the commands it is. */
+export interface SearchForm {
+  /** Where the middle stands: at once, or behind the words of GEOSEARCH. */
+  readonly from: 'place' | 'member' | 'words';
+  /** `word`: STORE and STOREDIST name a key. `always`: the first key is that of the result. */
+  readonly stores: 'never' | 'word' | 'always';
+}
+
+export interface Found extends Scored {
+  readonly position: Position;
+  /** In the unit that was asked for. */
+  readonly distance: number;
+}
+
+export interface Search {
+  readonly withDistance: boolean;
+  readonly withHash: boolean;
+  readonly withPosition: boolean;
+  /** Distances become the scores of what is stored. */
+  readonly storesDistance: boolean;
+  readonly run: () => readonly Found[];
+}
+
+/** Metres to a place, or undefined if it lies outside. */
+type Reach = (center: Position, place: Position) => number | undefined;
+
+/** Metres in a unit. */
+export function unitOf(bytes: Uint8Array): number {
+  return metres.get(byteString(bytes).toUpperCase()) ?? refuse(errorUnit);
+}
+
+export function positionOf(longitudeBytes: Uint8Array, latitudeBytes: Uint8Array): Position {
+  const [longitude, latitude] = [longitudeBytes, latitudeBytes].map(
+    (bytes) => parseDouble(byteString(bytes)) ?? refuse(errorFloat),
+  ) as [number, number];
+  if (Math.abs(longitude) <= LONGITUDE_MAX && Math.abs(latitude) <= LATITUDE_MAX)
+    return { longitude, latitude };
+  const pair = [longitude, latitude].map((each) =>
+    Number.isFinite(each) ? each.toFixed(6) : formatDouble(each),
+  );
+  return refuse(errorReply(`ERR invalid longitude,latitude pair ${pair.join(',')}`));
+}
+
+/** Reads the arguments of a search one after the other. */
+class SearchReader {
+  readonly #call: Call;
+  readonly #set: Collection;
+  readonly #form: SearchForm;
+  #at: number;
+  #center: Position | undefined;
+  #from: 'member' | 'place' | undefined;
+  #by: 'radius' | 'box' | undefined;
+  #reach: Reach = () => undefined;
+  /** Metres from the middle that nothing is beyond: east or west, and north or south. */
+  #extent: readonly [across: number, up: number] = [0, 0];
+  #unit = 1;
+  #order = 0;
+  #count = 0;
+  /** Options without a value that were given. */
+  readonly #words: Set<string> = new Set();
+  #stores = false;
+
+  constructor(call: Call, set: Collection, form: SearchForm) {
+    this.#call = call;
+    this.#set = set;
+    this.#form = form;
+    this.#at = form.stores === 'always' ? 3 : 2;
+  }
+
+  read(): Search {
+    const { from } = this.#form;
+    if (from === 'place') {
+      const [longitude, latitude, radius, unit] = this.#take(4) as [
+        Uint8Array,
+        Uint8Array,
+        Uint8Array,
+        Uint8Array,
+      ];
+      this.#center = positionOf(longitude, latitude);
+      this.#radius(radius, unit);
+    } else if (from === 'member') {
+      const [member, radius, unit] = this.#take(3) as [Uint8Array, Uint8Array, Uint8Array];
+      // Without a set nobody looks at them, as in Redis.
+      if (this.#set.kind !== 0) {
+        this.#center = this.#memberPosition(member);
+        this.#radius(radius, unit);
+      }
+    }
+    while (this.#at < this.#call.args.length) if (!this.#option() && !this.#area()) syntaxError();
+    this.#check();
+    return {
+      withDistance: this.#words.has('WITHDIST'),
+      withHash: this.#words.has('WITHHASH'),
+      withPosition: this.#words.has('WITHCOORD'),
+      storesDistance: this.#words.has('STOREDIST'),
+      run: () => this.#run(),
+    };
+  }
+
+  #take(count: number): readonly Uint8Array[] {
+    this.#at += count;
+    return this.#call.args.slice(this.#at - count, this.#at);
+  }
+
+  /** Goes past a word, if it is the next one and as many values follow. */
+  #word(word: string, values = 0): boolean {
+    const { args } = this.#call;
+    if (this.#at + values >= args.length || !isWord(args[this.#at]!, word)) return false;
+    this.#at++;
+    return true;
+  }
+
+  #option(): boolean {
+    for (const word of ['WITHDIST', 'WITHHASH', 'WITHCOORD', 'ANY']) {
+      if (!this.#word(word)) continue;
+      this.#words.add(word);
+      return true;
+    }
+    if (this.#word('ASC')) this.#order = 1;
+    else if (this.#word('DESC')) this.#order = -1;
+    else if (this.#word('COUNT', 1)) {
+      this.#count = clampedIntegerOf(this.#take(1)[0]!);
+      if (this.#count <= 0) refuse(errorCount);
+    } else return this.#store();
+    return true;
+  }
+
+  #store(): boolean {
+    const { stores } = this.#form;
+    const values = stores === 'word' ? 1 : 0;
+    if (stores === 'never') return false;
+    if (stores === 'word' && this.#word('STORE', 1)) this.#words.delete('STOREDIST');
+    else if (this.#word('STOREDIST', values)) this.#words.add('STOREDIST');
+    else return false;
+    this.#take(values);
+    this.#stores = true;
+    return true;
+  }
+
+  /** The words of GEOSEARCH. */
+  #area(): boolean {
+    if (this.#form.from !== 'words') return false;
+    if (this.#from !== 'place' && this.#word('FROMMEMBER', 1)) {
+      const [member] = this.#take(1);
+      if (this.#set.kind !== 0) this.#center = this.#memberPosition(member!);
+      this.#from = 'member';
+    } else if (this.#from !== 'member' && this.#word('FROMLONLAT', 2)) {
+      const [longitude, latitude] = this.#take(2);
+      this.#center = positionOf(longitude!, latitude!);
+      this.#from = 'place';
+    } else if (this.#by !== 'box' && this.#word('BYRADIUS', 2)) {
+      const [radius, unit] = this.#take(2);
+      this.#radius(radius!, unit!);
+    } else if (this.#by !== 'radius' && this.#word('BYBOX', 3)) {
+      const [width, height, unit] = this.#take(3);
+      this.#box(width!, height!, unit!);
+    } else return false;
+    return true;
+  }
+
+  #memberPosition(member: Uint8Array): Position {
+    return positionOfScore(scoreOf(this.#set, byteString(member)) ?? refuse(errorMember));
+  }
+
+  #radius(bytes: Uint8Array, unit: Uint8Array): void {
+    const radius = parseDouble(byteString(bytes)) ?? refuse(errorRadius);
+    if (radius < 0) refuse(errorNegativeRadius);
+    this.#unit = unitOf(unit);
+    const most = radius * this.#unit;
+    this.#by = 'radius';
+    this.#extent = [most, most];
+    this.#reach = (center, place) => {
+      const distance = distanceBetween(center, place);
+      return distance > most ? undefined : distance;
+    };
+  }
+
+  #box(widthBytes: Uint8Array, heightBytes: Uint8Array, unit: Uint8Array): void {
+    const width = parseDouble(byteString(widthBytes)) ?? refuse(errorWidth);
+    const height = parseDouble(byteString(heightBytes)) ?? refuse(errorHeight);
+    if (width < 0 || height < 0) refuse(errorNegativeBox);
+    this.#unit = unitOf(unit);
+    const [across, up] = [(width * this.#unit) / 2, (height * this.#unit) / 2];
+    this.#by = 'box';
+    this.#extent = [across, up];
+    this.#reach = (center, place) => {
+      if (distanceNorth(place.latitude, center.latitude) > up) return undefined;
+      const beside = { longitude: center.longitude, latitude: place.latitude };
+      return distanceBetween(place, beside) > across ? undefined : distanceBetween(center, place);
+    };
+  }
+
+  #check(): void {
+    const { from, stores } = this.#form;
+    const isShown = ['WITHDIST', 'WITHHASH', 'WITHCOORD'].some((word) => this.#words.has(word));
+    if (isShown && (this.#stores || stores === 'always')) {
+      const who = stores === 'always' ? 'GEOSEARCHSTORE' : 'STORE option in GEORADIUS';
+      refuse(errorReply(`ERR ${who} is not compatible with WITHDIST, WITHHASH and WITHCOORD options`));
+    }
+    const name = this.#call.text(0);
+    if (from === 'words' && this.#from === undefined) {
+      refuse(errorReply(`ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for ${name}`));
+    }
+    if (from === 'words' && this.#by === undefined) {
+      refuse(errorReply(`ERR exactly one of BYRADIUS and BYBOX can be specified for ${name}`));
+    }
+    if (this.#words.has('ANY') && this.#count === 0) refuse(errorAny);
+  }
+
+  #run(): readonly Found[] {
+    const center = this.#center;
+    if (center === undefined) return [];
+    const most = this.#count === 0 ? Infinity : this.#count;
+    const isAny = this.#words.has('ANY');
+    const found: Found[] = [];
+    for (const scored of this.#near(center)) {
+      if (isAny && found.length >= most) break;
+      const one = this.#look(center, scored);
+      if (one !== undefined) found.push(one);
+    }
+    // Of a number of them the nearest are meant.
+    const order = this.#order === 0 && most < Infinity && !isAny ? 1 : this.#order;
+    if (order !== 0) found.sort((a, b) => order * (a.distance - b.distance));
+    return found.slice(0, most);
+  }
+
+  *#near(center: Position): Generator<Scored> {
+    const set = this.#set;
+    const below = (end: number): number => countWhile(set, ({ score }) => score < end);
+    for (const [from, to] of scoresAround(center, ...this.#extent))
+      yield* scoredBetween(set, below(from), to === undefined ? set.size : below(to));
+  }
+
+  #look(center: Position, { member, score }: Scored): Found | undefined {
+    const position = positionOfScore(score);
+    const distance = this.#reach(center, position);
+    return distance === undefined ? undefined : { member, score, position, distance: distance / this.#unit };
+  }
+}
+
+/** @throws CommandError */
+export function searchOf(call: Call, set: Collection, form: SearchForm): Search {
+  return new SearchReader(call, set, form).read();
+}

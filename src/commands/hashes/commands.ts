@@ -1,0 +1,149 @@
+/**
+ * Hashes: a field is the name of a value. The order in which fields are told is that of their bytes.
+ *
+ * Checks stand in the order that Redis has them in: a wrong argument is told before a key of another type.
+ */
+
+import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { fitsInteger64, parseInteger64 } from '../../resp/number.ts';
+import { MapReply, OK, PackedMapReply, type RespValue } from '../../resp/value.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { KIND_HASH } from '../../rows/names.ts';
+import type { Values } from '../../rows/values.ts';
+import { integerOf, refuse } from '../core/arguments.ts';
+import {
+  expectKind,
+  expectWritable,
+  reading,
+  readingAny,
+  readingValues,
+  writing,
+  writingAny,
+} from '../core/collections.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+import { errorReply } from '../core/error-replies.ts';
+import { addLongDoubles, formatLongDouble, LONG_DOUBLE_ZERO, parseLongDouble } from '../core/long-double.ts';
+import { pairCountOf, pickCounted, pickWithRepeats, randomOf } from '../core/pick-random.ts';
+import { scanning } from '../core/scan-collection.ts';
+
+const errorNotInteger = errorReply('ERR hash value is not an integer');
+const errorNotFloat = errorReply('ERR hash value is not a float');
+const errorFloat = errorReply('ERR value is not a valid float');
+const errorInfinite = errorReply('ERR value is NaN or Infinity');
+const errorOverflow = errorReply('ERR increment or decrement would overflow');
+const errorFloatOverflow = errorReply('ERR increment would produce NaN or Infinity');
+/** A field may be named again and again: without a limit the reply of a small hash could fill the memory. */
+const valuesBytesMax = 32 * 1024 * 1024;
+const errorTooMuch = errorReply(
+  `ERR the answer would be more than ${valuesBytesMax} bytes; ask for less at a time`,
+);
+
+function arityError(name: string): never {
+  return refuse(errorReply(`ERR wrong number of arguments for '${name}' command`));
+}
+
+/** Sets pairs that begin at an argument. @returns how many fields are new */
+function setPairs({ args, command }: Call, hash: Collection, from: number): number {
+  if ((args.length - from) % 2 !== 0) arityError(command.fullName);
+  expectWritable(hash, KIND_HASH);
+  const before = hash.size;
+  for (let at = from; at < args.length; at += 2) hash.set(byteString(args[at]!), args[at + 1]!);
+  return hash.size - before;
+}
+
+function hsetnx(call: Call, hash: Collection): RespValue {
+  const field = call.text(2);
+  if (hash.get(field) !== undefined) return 0;
+  hash.set(field, call.args[3]!);
+  return 1;
+}
+
+/** What becomes of a field keeps its time of expiry. */
+function hincrby({ args }: Call, hash: Collection): RespValue {
+  const by = BigInt(integerOf(args[3]!));
+  expectWritable(hash, KIND_HASH);
+  const field = byteString(args[2]!);
+  const current = hash.get(field);
+  const old = current === undefined ? 0n : parseInteger64(current.value);
+  if (old === undefined) refuse(errorNotInteger);
+  const value = old + by;
+  if (!fitsInteger64(value)) refuse(errorOverflow);
+  hash.set(field, bytesOf(value.toString()), current?.expireAt ?? 0);
+  return value;
+}
+
+function hincrbyfloat({ args }: Call, hash: Collection): RespValue {
+  const by = parseLongDouble(byteString(args[3]!)) ?? refuse(errorFloat);
+  if (by.infinite) refuse(errorInfinite);
+  expectWritable(hash, KIND_HASH);
+  const field = byteString(args[2]!);
+  const current = hash.get(field);
+  const old = current === undefined ? LONG_DOUBLE_ZERO : parseLongDouble(byteString(current.value));
+  if (old === undefined) refuse(errorNotFloat);
+  const sum = addLongDoubles(old, by) ?? refuse(errorFloatOverflow);
+  const value = bytesOf(formatLongDouble(sum));
+  hash.set(field, value, current?.expireAt ?? 0);
+  return value;
+}
+
+function hmget({ args }: Call, hash: Values): RespValue {
+  let bytes = 0;
+  const values: (Uint8Array | null)[] = [];
+  for (let at = 2; at < args.length; at++) {
+    const value = hash.get(byteString(args[at]!))?.value ?? null;
+    bytes += value?.length ?? 0;
+    if (bytes > valuesBytesMax) return errorTooMuch;
+    values.push(value);
+  }
+  return values;
+}
+
+function pairsOf(hash: Collection, fields: readonly ByteString[]): [RespValue, RespValue][] {
+  return fields.map((field) => [bytesOf(field), hash.get(field)!.value]);
+}
+
+/** With `count` below 0 a field may come again. With values the pairs are flat in RESP2. */
+function hrandfield(call: Call, hash: Collection): RespValue {
+  const { args, session } = call;
+  const count = pairCountOf(args, 'WITHVALUES');
+  expectKind(hash, KIND_HASH);
+  if (count === undefined) {
+    const [field] = pickWithRepeats(randomOf(call), hash, 1);
+    return field === undefined ? null : bytesOf(field);
+  }
+  const picked = pickCounted(randomOf(call), hash, count, args.length === 4);
+  if (args.length === 3) return picked.map(bytesOf);
+  const pairs = pairsOf(hash, picked);
+  return session.protocol === 3 ? pairs : pairs.flat();
+}
+
+export const HASHES_HANDLERS: HandlerTable = {
+  hset: writingAny((call, hash) => setPairs(call, hash!, 2)),
+  hmset: writingAny((call, hash) => {
+    setPairs(call, hash!, 2);
+    return OK;
+  }),
+  hsetnx: writing(KIND_HASH, (call, hash) => hsetnx(call, hash!)),
+  hdel: writing(KIND_HASH, ({ args }, hash) =>
+    args.slice(2).reduce((count, field) => count + (hash!.delete(byteString(field)) ? 1 : 0), 0),
+  ),
+  hincrby: writingAny((call, hash) => hincrby(call, hash!)),
+  hincrbyfloat: writingAny((call, hash) => hincrbyfloat(call, hash!)),
+  hget: readingValues(KIND_HASH, (call, hash) => hash.get(call.text(2))?.value ?? null),
+  hmget: readingValues(KIND_HASH, hmget),
+  hgetall: readingValues(KIND_HASH, (_, hash) => {
+    const { inRow } = hash;
+    return inRow === undefined ? new MapReply(hash.pairs()) : new PackedMapReply(inRow.row, inRow.places);
+  }),
+  hkeys: reading(KIND_HASH, (_, hash) => hash!.names().map(bytesOf)),
+  hvals: readingValues(KIND_HASH, (_, hash) => hash.pairs().map(([, value]) => value)),
+  hlen: readingValues(KIND_HASH, (_, hash) => hash.size),
+  hexists: readingValues(KIND_HASH, (call, hash) => (hash.get(call.text(2)) === undefined ? 0 : 1)),
+  hstrlen: readingValues(KIND_HASH, (call, hash) => hash.get(call.text(2))?.value.length ?? 0),
+  hrandfield: readingAny((call, hash) => hrandfield(call, hash!)),
+  hscan: scanning(
+    KIND_HASH,
+    (field, { value }, isBrief) => (isBrief ? [bytesOf(field)] : [bytesOf(field), value]),
+    'NOVALUES',
+  ),
+};

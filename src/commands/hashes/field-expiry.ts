@@ -1,0 +1,110 @@
+/**
+ * Times of expiry of single fields of a hash (Redis 7.4). A field whose time has come is not there any more; that is told by the clock of
+ * whoever answers. To give a field another time is to write it again, with its origin: so it does not win over a value that is written
+ * elsewhere meanwhile.
+ */
+
+import { type ByteString, byteString } from '../../base/bytes.ts';
+import type { RespValue } from '../../resp/value.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { KIND_HASH } from '../../rows/names.ts';
+import {
+  type ExpireUnit,
+  expireAtOf,
+  expireTimeError,
+  integerOf,
+  isWord,
+  refuse,
+} from '../core/arguments.ts';
+import { reading, writing } from '../core/collections.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+import { errorReply } from '../core/error-replies.ts';
+
+const errorNoFields = errorReply('ERR Mandatory argument FIELDS is missing or not at the right position');
+const errorCount = errorReply('ERR Parameter `numFields` should be greater than 0');
+const errorCountAsked = errorReply('ERR Number of fields must be a positive integer');
+const errorOtherCount = errorReply('ERR The `numfields` parameter must match the number of arguments');
+const errorNegative = errorReply('ERR invalid expire time, must be >= 0');
+
+/** The latest time that Redis takes for a field, milliseconds since 1970: in the year 4199. */
+const expireAtMax = 2 ** 46 - 1;
+
+const noField = -2;
+const noExpiry = -1;
+
+/**
+ * `FIELDS numfields field …`, which begins at an argument and ends the command.
+ * @param error for a number that is none, or too low: commands that set a time have other words for it
+ */
+function fieldsOf(args: readonly Uint8Array[], at: number, error = errorCountAsked): ByteString[] {
+  if (args[at] === undefined || !isWord(args[at], 'FIELDS')) refuse(errorNoFields);
+  const count = args[at + 1] === undefined ? 0 : integerOf(args[at + 1]!, error);
+  if (count <= 0) refuse(error);
+  const fields = args.slice(at + 2);
+  if (count !== fields.length) refuse(errorOtherCount);
+  return fields.map((field) => byteString(field));
+}
+
+function isMet(condition: string, before: number, next: number): boolean {
+  if (condition === 'NX') return before === 0;
+  if (condition === 'XX') return before !== 0;
+  // A field that lasts has the latest time of all.
+  if (condition === 'GT') return before !== 0 && next > before;
+  return condition !== 'LT' || before === 0 || next < before;
+}
+
+/** Answers for each field 1, 0 where the condition is not met, 2 where the time is past and the field gone. */
+function hexpire({ args, command, data }: Call, hash: Collection, unit: ExpireUnit): RespValue {
+  if (integerOf(args[2]!) < 0) refuse(errorNegative);
+  const wall = data.wall();
+  const at = expireAtOf(command.fullName, args[2]!, unit, wall);
+  if (at > expireAtMax) refuse(expireTimeError(command.fullName));
+  const condition = ['NX', 'XX', 'GT', 'LT'].find((word) => isWord(args[3]!, word)) ?? '';
+  return fieldsOf(args, condition === '' ? 3 : 4, errorCount).map((field) => {
+    const current = hash.get(field);
+    if (current === undefined) return noField;
+    if (!isMet(condition, current.expireAt, at)) return 0;
+    if (at <= wall) {
+      hash.delete(field);
+      return 2;
+    }
+    hash.set(field, current.value, at, current.origin);
+    return 1;
+  });
+}
+
+function hpersist({ args }: Call, hash: Collection): RespValue {
+  return fieldsOf(args, 2).map((field) => {
+    const current = hash.get(field);
+    if (current === undefined) return noField;
+    if (current.expireAt === 0) return noExpiry;
+    hash.set(field, current.value, 0, current.origin);
+    return 1;
+  });
+}
+
+/** @param render what is told of a time of expiry */
+function expiries(render: (at: number, wall: number) => number) {
+  return reading(KIND_HASH, ({ args, data }, hash) =>
+    fieldsOf(args, 2).map((field) => {
+      const current = hash!.get(field);
+      if (current === undefined) return noField;
+      return current.expireAt === 0 ? noExpiry : render(current.expireAt, data.wall());
+    }),
+  );
+}
+
+const upToSeconds = (milliseconds: number): number => Math.ceil(milliseconds / 1000);
+const setting = (unit: ExpireUnit) => writing(KIND_HASH, (call, hash) => hexpire(call, hash!, unit));
+
+export const HASH_EXPIRY_HANDLERS: HandlerTable = {
+  hexpire: setting({ seconds: true, absolute: false }),
+  hpexpire: setting({ seconds: false, absolute: false }),
+  hexpireat: setting({ seconds: true, absolute: true }),
+  hpexpireat: setting({ seconds: false, absolute: true }),
+  hpersist: writing(KIND_HASH, (call, hash) => hpersist(call, hash!)),
+  httl: expiries((at, wall) => upToSeconds(at - wall)),
+  hpttl: expiries((at, wall) => at - wall),
+  hexpiretime: expiries(upToSeconds),
+  hpexpiretime: expiries((at) => at),
+};

@@ -1,0 +1,138 @@
+/**
+ * PFADD, PFCOUNT and PFMERGE. To add is to merge: the node that is asked puts the elements into a value of their own, and where the key is
+ * coordinated the registers of that are merged into what is there. Under a policy with siblings all of them are read as one.
+ */
+
+import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
+import type { Program, Versions } from '../../node/api/api.ts';
+import { UpdateError } from '../../node/api/api.ts';
+import { OK } from '../../resp/value.ts';
+import { KIND_STRING } from '../../rows/row.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+import { errorReply } from '../core/error-replies.ts';
+import { gather, updateKey } from '../core/node-requests.ts';
+import { WRONG_TYPE } from '../strings/updates.ts';
+import {
+  addElement,
+  encodedRegisters,
+  estimateOf,
+  isDense,
+  isHyperLogLog,
+  knownEstimate,
+  mergeInto,
+  REGISTER_COUNT,
+  type Registers,
+} from './sketch.ts';
+
+const notOne = 'WRONGTYPE Key is not a valid HyperLogLog string value.';
+const damaged = 'INVALIDOBJ Corrupted HLL object detected';
+
+/** The program behind PFADD and PFMERGE. */
+export const HYPERLOGLOG_PROGRAM = 'hyperloglog';
+
+/** Merges all values of a key into registers. @returns what is wrong with them */
+function mergeAll(registers: Registers, { versions }: Versions): string | undefined {
+  for (const { kind, value } of versions) {
+    if (kind !== KIND_STRING) return WRONG_TYPE;
+    if (!isHyperLogLog(value)) return notOne;
+    if (mergeInto(registers, value) === undefined) return damaged;
+  }
+  return undefined;
+}
+
+/** `hyperloglog key value …`: merges values into the key. Replies 0 if that changed nothing, 1 if it did, 2 if the key is new. */
+export const HYPERLOGLOG: Program = {
+  keysOf: ([key]) => [byteString(key!)],
+  run(view, [key, ...values]) {
+    const name = byteString(key!);
+    const seen = view.versions(name);
+    const registers: Registers = new Uint8Array(REGISTER_COUNT);
+    const problem = mergeAll(registers, seen);
+    if (problem !== undefined) return new UpdateError(problem);
+    const raised = values.reduce((sum, value) => sum + (mergeInto(registers, value) ?? 0), 0);
+    const [newest] = seen.versions;
+    if (raised === 0 && seen.versions.length === 1) return 0;
+    const mayBeSparse = ![...seen.versions.map(({ value }) => value), ...values].some(isDense);
+    const value = encodedRegisters(registers, mayBeSparse);
+    view.put(name, { kind: KIND_STRING, value, expireAt: newest?.expireAt ?? 0 }, newest === undefined);
+    if (newest === undefined) return 2;
+    return raised === 0 ? 0 : 1;
+  },
+};
+
+/** Merges values into the first key. @param then is told whether something changed */
+function merge(call: Call, values: readonly Uint8Array[], then: (isChanged: boolean) => void): void {
+  const { key, data } = call;
+  updateKey(call, key, HYPERLOGLOG_PROGRAM, [bytesOf(key), ...values], (error, reply) => {
+    if (error !== undefined) call.fail(error);
+    else if (reply instanceof UpdateError) call.reply(errorReply(reply.message));
+    else {
+      if (reply === 2) data.tell(key, 'new');
+      then(reply !== 0);
+    }
+  });
+}
+
+function pfadd(call: Call): void {
+  const registers: Registers = new Uint8Array(REGISTER_COUNT);
+  for (const element of call.args.slice(2)) addElement(registers, element);
+  merge(call, [encodedRegisters(registers, true)], (isChanged) => {
+    if (isChanged) call.data.tell(call.key, 'pfadd');
+    call.reply(isChanged ? 1 : 0);
+  });
+}
+
+function readAll(call: Call, then: (read: readonly Versions[]) => void): void {
+  const { data, keys, requestOptions } = call;
+  const ask = (
+    key: ByteString,
+    _: number,
+    done: (error: CodedError | undefined, seen: Versions) => void,
+  ): void => data.readVersions(key, requestOptions, (error, seen) => done(error, seen!));
+  gather<Versions>(call, keys, ask, (read) => {
+    const { statistics } = call.context;
+    for (const [at, { versions }] of read.entries()) {
+      if (versions.length > 0) statistics.keyspaceHits++;
+      else {
+        statistics.keyspaceMisses++;
+        data.tell(keys[at]!, 'keymiss');
+      }
+    }
+    then(read);
+  });
+}
+
+function pfcount(call: Call): void {
+  readAll(call, (read) => {
+    const registers: Registers = new Uint8Array(REGISTER_COUNT);
+    for (const seen of read) {
+      const problem = mergeAll(registers, seen);
+      if (problem === undefined) continue;
+      call.reply(errorReply(problem));
+      return;
+    }
+    const [only, ...others] = read.length === 1 ? read[0]!.versions : [];
+    const known = only === undefined || others.length > 0 ? undefined : knownEstimate(only.value);
+    call.reply(known ?? estimateOf(registers));
+  });
+}
+
+function pfmerge(call: Call): void {
+  readAll(call, (read) => {
+    const registers: Registers = new Uint8Array(REGISTER_COUNT);
+    for (const seen of read) {
+      const problem = mergeAll(registers, seen);
+      if (problem === undefined) continue;
+      call.reply(errorReply(problem));
+      return;
+    }
+    const values = read.slice(1).flatMap(({ versions }) => versions.map(({ value }) => value));
+    merge(call, values, () => {
+      call.data.tell(call.key, 'pfadd');
+      call.reply(OK);
+    });
+  });
+}
+
+export const HYPERLOGLOGS_HANDLERS: HandlerTable = { pfadd, pfcount, pfmerge };

@@ -1,0 +1,77 @@
+/**
+ * Commands of HyperLogLogs, as data; see `src/commands/core/command.ts` for what each field means.
+ */
+
+import type { CommandSpec } from '../core/command.ts';
+
+/** Listed so that ACL rules written for Redis can name them. */
+const ofRedisTests = {
+  group: 'hyperloglog',
+  since: '2.8.9',
+  summary: 'Refused: an internal command of the test suite of Redis',
+  refusal: 'it is an internal command of the test suite of Redis',
+  complexity: 'O(1)',
+  order: 'free',
+} as const;
+
+export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = [
+  {
+    name: 'pfadd',
+    arity: -2,
+    flags: 'write denyoom fast',
+    keys: { first: 1, last: 1, step: 1, flags: 'RW insert' },
+    categories: 'write hyperloglog fast',
+    group: 'hyperloglog',
+    since: '2.8.9',
+    summary: 'Add elements to a HyperLogLog, which estimates how many different ones it was given',
+    complexity: 'O(1) to add every element',
+    syntax: 'key [element]...',
+    order: 'update',
+  },
+  {
+    name: 'pfcount',
+    arity: -2,
+    flags: 'readonly',
+    keys: { first: 1, last: -1, step: 1, flags: 'RW access' },
+    categories: 'read hyperloglog slow',
+    group: 'hyperloglog',
+    since: '2.8.9',
+    summary: 'Estimate how many different elements were added to any of the keys',
+    complexity: 'O(N) where N is the number of keys',
+    syntax: 'key...',
+    order: 'read',
+    differs: 'Writes nothing: the estimate is not kept in the value.',
+  },
+  {
+    name: 'pfmerge',
+    arity: -2,
+    flags: 'write denyoom',
+    keys: { first: 1, last: -1, step: 1, flags: 'RW access insert; RO access' },
+    categories: 'write hyperloglog slow',
+    group: 'hyperloglog',
+    since: '2.8.9',
+    summary: 'Merge HyperLogLogs into the first',
+    complexity: 'O(N) to merge N HyperLogLogs',
+    syntax: 'destkey:key [sourcekey:key]...',
+    order: 'update',
+    differs: 'The keys may lie in different slots. What is added to the first meanwhile stays.',
+  },
+  {
+    ...ofRedisTests,
+    name: 'pfdebug',
+    arity: 3,
+    flags: 'write denyoom admin',
+    keys: { first: 2, last: 2, step: 1, flags: 'RW access' },
+    categories: 'write hyperloglog admin slow dangerous',
+    syntax: 'subcommand key',
+    order: 'update',
+  },
+  {
+    ...ofRedisTests,
+    name: 'pfselftest',
+    arity: 1,
+    flags: 'admin',
+    categories: 'hyperloglog admin slow dangerous',
+    syntax: '',
+  },
+];

@@ -1,0 +1,236 @@
+/**
+ * HyperLogLog: an estimate of how many different elements were added, from 16,384 registers of 6 bits. The value of a key is the string
+ * that Redis has, so each can read what the other wrote:
+ *
+ * ```
+ * "HYLL", form (0 dense, 1 sparse), 3 bytes unused, estimate (u64 from the lowest byte; its highest bit: not known)
+ * dense:  registers one after the other, from the lowest bit of the first byte on
+ * sparse: runs of registers
+ *   00llllll            l + 1 registers are 0
+ *   01llllll llllllll   the same, for longer runs
+ *   1vvvvvll            l + 1 registers are v + 1
+ * ```
+ *
+ * An element's hash (MurmurHash64A) names a register by its 14 lowest bits; the place of the lowest 1 among the others is what the
+ * register becomes, if that is greater. So two values merge by the greater of each register, and nothing is lost or counted twice.
+ * The estimate: O. Ertl, "New cardinality estimation algorithms for HyperLogLog sketches", 2017.
+ */
+
+import { readU32 } from '../../base/bytes.ts';
+
+export const REGISTER_COUNT = 16_384;
+const headerBytes = 16;
+const denseBytes = headerBytes + (REGISTER_COUNT * 6) / 8;
+/** A sparse value that would be longer becomes dense. */
+const sparseBytesMax = 3000;
+const sparseRegisterMax = 32;
+/** What a register can be at most: 50 bits of a hash are looked at. */
+const registerMax = 51;
+const magic = 0x4859_4c4c;
+
+/** A byte for each register. */
+export type Registers = Uint8Array;
+
+/** Whether a string claims to be a HyperLogLog. Its runs may be damaged all the same. */
+export function isHyperLogLog(value: Uint8Array): boolean {
+  if (value.length < headerBytes || readU32(value, 0) !== magic) return false;
+  return value[4] === 1 || (value[4] === 0 && value.length === denseBytes);
+}
+
+export function isDense(value: Uint8Array): boolean {
+  return value[4] === 0;
+}
+
+/**
+ * Raises registers to those of a value.
+ * @returns how many were lower; undefined for a damaged value, when some may have been raised
+ */
+export function mergeInto(registers: Registers, value: Uint8Array): number | undefined {
+  if (isDense(value)) return mergeDense(registers, value);
+  let raised = 0;
+  let at = 0;
+  for (let from = headerBytes; from < value.length; from++) {
+    const code = value[from]!;
+    if (code < 0x40) at += code + 1;
+    else if (code < 0x80) at += (code & 0x3f) * 256 + (value[++from] ?? 0) + 1;
+    else {
+      const register = ((code >> 2) & 31) + 1;
+      const end = at + (code & 3) + 1;
+      if (end > REGISTER_COUNT) return undefined;
+      for (; at < end; at++) raised += raise(registers, at, register);
+    }
+  }
+  return at === REGISTER_COUNT ? raised : undefined;
+}
+
+/** @returns 1 if the register was lower */
+function raise(registers: Registers, at: number, register: number): number {
+  if (registers[at]! >= register) return 0;
+  registers[at] = register;
+  return 1;
+}
+
+/** Four registers are three bytes. */
+function mergeDense(registers: Registers, value: Uint8Array): number {
+  let raised = 0;
+  for (let at = 0, from = headerBytes; at < REGISTER_COUNT; at += 4, from += 3) {
+    const bits = value[from]! | (value[from + 1]! << 8) | (value[from + 2]! << 16);
+    if (bits === 0) continue;
+    raised += raise(registers, at, bits & 63);
+    raised += raise(registers, at + 1, (bits >> 6) & 63);
+    raised += raise(registers, at + 2, (bits >> 12) & 63);
+    raised += raise(registers, at + 3, bits >> 18);
+  }
+  return raised;
+}
+
+/** The value with these registers, sparse if that is allowed and short. */
+export function encodedRegisters(registers: Registers, mayBeSparse: boolean): Uint8Array {
+  const value = (mayBeSparse ? sparseOf(registers) : undefined) ?? denseOf(registers);
+  value.set([0x48, 0x59, 0x4c, 0x4c]);
+  value[headerBytes - 1] = 0x80;
+  return value;
+}
+
+function denseOf(registers: Registers): Uint8Array {
+  const value = new Uint8Array(denseBytes);
+  for (let at = 0, to = headerBytes; at < REGISTER_COUNT; at += 4, to += 3) {
+    const bits =
+      registers[at]! | (registers[at + 1]! << 6) | (registers[at + 2]! << 12) | (registers[at + 3]! << 18);
+    value[to] = bits;
+    value[to + 1] = bits >> 8;
+    value[to + 2] = bits >> 16;
+  }
+  return value;
+}
+
+/** Most registers of a sparse value are 0: they are passed by four at a time. */
+function endOfZeros(registers: Registers, from: number): number {
+  const words = new Uint32Array(registers.buffer, registers.byteOffset, REGISTER_COUNT / 4);
+  let at = from;
+  while (at < REGISTER_COUNT && registers[at] === 0) at += at % 4 === 0 && words[at / 4] === 0 ? 4 : 1;
+  return at;
+}
+
+/** Up to four equal registers are one run. */
+function endOfRun(registers: Registers, from: number): number {
+  let at = from + 1;
+  while (at < from + 4 && at < REGISTER_COUNT && registers[at] === registers[from]) at++;
+  return at;
+}
+
+/** Undefined where it would be too long, or a register is too great. */
+function sparseOf(registers: Registers): Uint8Array | undefined {
+  const value = new Uint8Array(sparseBytesMax + 2);
+  value[4] = 1;
+  let to = headerBytes;
+  for (let at = 0; at < REGISTER_COUNT; ) {
+    const register = registers[at]!;
+    const end = register === 0 ? endOfZeros(registers, at) : endOfRun(registers, at);
+    if (register > sparseRegisterMax) return undefined;
+    if (register > 0) {
+      value[to++] = 0x80 | ((register - 1) << 2) | (end - at - 1);
+    } else if (end - at <= 64) value[to++] = end - at - 1;
+    else {
+      value[to++] = 0x40 | ((end - at - 1) >> 8);
+      value[to++] = end - at - 1;
+    }
+    if (to > sparseBytesMax) return undefined;
+    at = end;
+  }
+  return value.slice(0, to);
+}
+
+/** The estimate that a value carries, if Redis left one there. */
+export function knownEstimate(value: Uint8Array): number | bigint | undefined {
+  if (value[headerBytes - 1]! >= 0x80) return undefined;
+  const estimate = new DataView(value.buffer, value.byteOffset).getBigUint64(8, true);
+  return estimate <= BigInt(Number.MAX_SAFE_INTEGER) ? Number(estimate) : estimate;
+}
+
+export function estimateOf(registers: Registers): number {
+  const counts = new Uint32Array(64);
+  for (let at = 0; at < REGISTER_COUNT; at++) counts[registers[at]!]!++;
+  let z = REGISTER_COUNT * tau((REGISTER_COUNT - counts[registerMax]!) / REGISTER_COUNT);
+  for (let register = registerMax - 1; register > 0; register--) z = (z + counts[register]!) / 2;
+  z += REGISTER_COUNT * sigma(counts[0]! / REGISTER_COUNT);
+  return Math.round((0.5 / Math.LN2) * REGISTER_COUNT * REGISTER_COUNT * (1 / z));
+}
+
+/** What registers that are still 0 tell. */
+function sigma(share: number): number {
+  if (share === 1) return Infinity;
+  let sum = share;
+  for (let power = share * share, factor = 1; ; power *= power, factor *= 2) {
+    const next = sum + power * factor;
+    if (next === sum) return sum;
+    sum = next;
+  }
+}
+
+/** What registers tell that can grow no more. */
+function tau(share: number): number {
+  if (share === 0 || share === 1) return 0;
+  let sum = 1 - share;
+  for (let root = Math.sqrt(share), factor = 0.5; ; root = Math.sqrt(root), factor /= 2) {
+    const next = sum - (1 - root) ** 2 * factor;
+    if (next === sum) return sum / 3;
+    sum = next;
+  }
+}
+
+const [factorHigh, factorLow] = [0xc6a4_a793, 0x5bd1_e995];
+const seed = 0xadc8_3b19;
+
+/** The hash under way, in two halves of 32 bits: a number has 53. */
+let high = 0;
+let low = 0;
+
+/** Multiplies a number of 64 bits by the hash's factor, into `high` and `low`. */
+function multiply(ofHigh: number, ofLow: number): void {
+  const [a0, a1, b0, b1] = [ofLow & 0xffff, ofLow >>> 16, factorLow & 0xffff, factorLow >>> 16];
+  const first = a0 * b0;
+  const second = a1 * b0 + (first >>> 16);
+  const third = a0 * b1 + (second & 0xffff);
+  const carried = a1 * b1 + Math.floor(second / 0x1_0000) + Math.floor(third / 0x1_0000);
+  high = (carried + Math.imul(ofHigh, factorLow) + Math.imul(ofLow, factorHigh)) >>> 0;
+  low = Math.imul(ofLow, factorLow) >>> 0;
+}
+
+function hash(element: Uint8Array): void {
+  const { length } = element;
+  multiply(0, length);
+  let [sumHigh, sumLow] = [high, low ^ seed];
+  const whole = length - (length % 8);
+  const wordAt = (at: number): number =>
+    (element[at] ?? 0) |
+    ((element[at + 1] ?? 0) << 8) |
+    ((element[at + 2] ?? 0) << 16) |
+    ((element[at + 3] ?? 0) << 24);
+  for (let at = 0; at < whole; at += 8) {
+    multiply(wordAt(at + 4), wordAt(at));
+    // Shifted by 47: only the upper half reaches the lower one.
+    multiply(high, low ^ (high >>> 15));
+    multiply(sumHigh ^ high, sumLow ^ low);
+    [sumHigh, sumLow] = [high, low];
+  }
+  if (whole < length) {
+    multiply(sumHigh ^ wordAt(whole + 4), sumLow ^ wordAt(whole));
+    [sumHigh, sumLow] = [high, low];
+  }
+  multiply(sumHigh, sumLow ^ (sumHigh >>> 15));
+  low ^= high >>> 15;
+}
+
+/** The place of the lowest 1 from 1 on. */
+function lowestOne(bits: number): number {
+  return 32 - Math.clz32(bits & -bits);
+}
+
+export function addElement(registers: Registers, element: Uint8Array): void {
+  hash(element);
+  const at = low & (REGISTER_COUNT - 1);
+  const near = (low >>> 14) | (high << 18);
+  const register = near === 0 ? 32 + lowestOne((high >>> 14) | (1 << 18)) : lowestOne(near);
+  raise(registers, at, register);
+}

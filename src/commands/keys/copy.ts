@@ -1,0 +1,158 @@
+/**
+ * RENAME, RENAMENX, COPY and MOVE: commands of two keys, which may lie on different nodes.
+ *
+ * Within a slot they run as one program (`src/commands/core/multi-key.ts`).
+ * There is no transaction over two slots, so there they are steps: read the source, write the
+ * destination with its time of expiry, and, to rename, delete the source *if it still is what was
+ * copied*. Between the steps others see both keys, or find the source changed; then it stays, which is
+ * as if it had been written after the rename. Nothing is lost by a crash in between: at worst both stay.
+ * A key with several siblings is not renamed, since only one of them would be.
+ */
+
+import { bytesOf } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { UpdateReply } from '../../node/api/api.ts';
+import { ErrorReply, OK, type RespValue } from '../../resp/value.ts';
+import { DATABASE_COUNT } from '../../ring/databases.ts';
+import { KIND_STRING, type Row, type RowBody, rowExpireAt, rowKind, rowValue } from '../../rows/row.ts';
+import { integer32Of, isWord, refuse, syntaxError } from '../core/arguments.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+import { ERROR_DB_INDEX, ERROR_NO_KEY, errorReply } from '../core/error-replies.ts';
+import { readRow, silent, updateKey } from '../core/node-requests.ts';
+import { FILL_PROGRAM, fillArguments } from './fill.ts';
+
+const errorSameKey = errorReply('ERR source and destination objects are the same');
+
+function bodyOf(row: Row): RowBody {
+  return { kind: rowKind(row), value: rowValue(row), expireAt: rowExpireAt(row) };
+}
+
+/** Writes the content to the second key; `then` learns whether it did (`false`: it was taken). */
+function copyTo(call: Call, body: RowBody, onlyIfNone: boolean, then: (copied: boolean) => void): void {
+  const destination = call.keys[1]!;
+  if (body.kind !== KIND_STRING) {
+    copyCollection(call, onlyIfNone, then);
+    return;
+  }
+  if (onlyIfNone) {
+    const args = [body.value, bytesOf('N'), bytesOf(String(body.expireAt))];
+    const set = (error: CodedError | undefined, reply: UpdateReply): void => {
+      if (error !== undefined) call.fail(error);
+      else then(reply !== null);
+    };
+    updateKey(call, destination, 'set', args, set, silent(call));
+    return;
+  }
+  const { kind, value, expireAt } = body;
+  call.data.write(destination, { kind, value, expireAt }, silent(call), (error, progress) => {
+    if (progress !== undefined) call.session.noteWrite(progress);
+    if (error !== undefined) call.fail(error);
+    else then(true);
+  });
+}
+
+/** Of a collection a reader is shown no body that could be written again: it is read as what it is. */
+function copyCollection(call: Call, onlyIfNone: boolean, then: (copied: boolean) => void): void {
+  const destination = call.keys[1]!;
+  call.data.readCollection(call.key, call.requestOptions, (error, collection) => {
+    if (error !== undefined) {
+      call.fail(error);
+      return;
+    }
+    const args = fillArguments(destination, collection!, onlyIfNone);
+    const filled = (failure: CodedError | undefined, reply: UpdateReply): void => {
+      if (failure !== undefined) call.fail(failure);
+      else then(reply !== null);
+    };
+    updateKey(call, destination, FILL_PROGRAM, args, filled, silent(call));
+  });
+}
+
+function deleteCopied(call: Call, context: Uint8Array, reply: RespValue): void {
+  const deleted = (error: CodedError | undefined): void => {
+    const word = call.command.fullName === 'move' ? 'move' : 'rename';
+    call.data.tell(call.keys[1]!, 'new');
+    if (error === undefined) call.data.tell(call.key, `${word}_from`);
+    call.data.tell(call.keys[1]!, `${word}_to`);
+    call.reply(error === undefined ? reply : halfRenamed(error));
+  };
+  updateKey(call, call.key, 'delmatch', [context], deleted, silent(call));
+}
+
+function halfRenamed(error: CodedError): ErrorReply {
+  return new ErrorReply(
+    'UNKNOWN',
+    `the new key is written, but the old one may still be there: ${error.message}; read the keys to know`,
+  );
+}
+
+/** @param none what is answered where there is no such key */
+function rename(call: Call, onlyIfNone: boolean, none: RespValue = ERROR_NO_KEY): void {
+  const { statistics } = call.context;
+  call.data.readVersions(call.key, call.requestOptions, (error, read) => {
+    if (error !== undefined || read === undefined) {
+      call.fail(error ?? new CodedError('unavailable', 'none', 'the read was answered with nothing'));
+      return;
+    }
+    const { versions, context } = read;
+    const [body] = versions;
+    if (body === undefined) statistics.keyspaceMisses++;
+    else statistics.keyspaceHits++;
+    if (body === undefined) call.reply(none);
+    else if (call.keys[0] === call.keys[1]) call.reply(onlyIfNone ? 0 : OK);
+    else if (versions.length > 1) call.fail(severalError(versions.length));
+    else {
+      copyTo(call, body, onlyIfNone, (copied) => {
+        if (copied) deleteCopied(call, context, onlyIfNone ? 1 : OK);
+        else call.reply(0);
+      });
+    }
+  });
+}
+
+/** One of them would be copied and all deleted. */
+function severalError(count: number): CodedError {
+  const message = `the key has ${count} siblings, and only one of them would be renamed; nothing was written; read them all with DURE.GET, and write one value with the context it gives with DURE.SET first`;
+  return new CodedError('siblings', 'fail', message);
+}
+
+/** The dispatcher found the key that it stands for, if there is such a database. */
+function checkDatabase(index: Uint8Array): void {
+  const database = integer32Of(index);
+  if (database < 0 || database >= DATABASE_COUNT) refuse(ERROR_DB_INDEX);
+}
+
+/** To the same key of another database: RENAMENX between the two. */
+function move(call: Call): void {
+  checkDatabase(call.args[2]!);
+  if (call.keys[0] === call.keys[1]) refuse(errorSameKey);
+  rename(call, true, 0);
+}
+
+function copy(call: Call): void {
+  const { args } = call;
+  let replace = false;
+  for (let at = 3; at < args.length; at++) {
+    if (isWord(args[at]!, 'REPLACE')) replace = true;
+    else if (isWord(args[at]!, 'DB') && at + 1 < args.length) {
+      checkDatabase(args[++at]!);
+    } else syntaxError();
+  }
+  if (call.keys[0] === call.keys[1]) refuse(errorSameKey);
+  readRow(call, (row) => {
+    if (row === undefined) call.reply(0);
+    else {
+      copyTo(call, bodyOf(row), !replace, (copied) => {
+        if (copied) for (const event of ['new', 'copy_to']) call.data.tell(call.keys[1]!, event);
+        call.reply(copied ? 1 : 0);
+      });
+    }
+  });
+}
+
+export const COPY_HANDLERS: HandlerTable = {
+  rename: (call) => rename(call, false),
+  renamenx: (call) => rename(call, true),
+  copy,
+  move,
+};

@@ -1,0 +1,318 @@
+/**
+ * SORT, SORT_RO: the elements of a list, set or sorted set in the order of themselves or of other keys, and values of other keys in their
+ * place. Those keys may lie anywhere; in a transaction or script, which work on the keys of one slot, they lie in that.
+ */
+
+import { type ByteString, byteString, bytesOf, compareBytes } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import { type CollectionDone, KeyUnknown, type Program } from '../../node/api/api.ts';
+import { parseDouble } from '../../resp/number.ts';
+import { databasePrefix } from '../../ring/databases.ts';
+import { slotOf } from '../../ring/slots.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET } from '../../rows/names.ts';
+import { KIND_STRING, rowKind, rowValue } from '../../rows/row.ts';
+import { mayReadAll } from '../acl/permission.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+import { errorReply } from '../core/error-replies.ts';
+import { areOfOneSlot, GROUP_KEYS_MAX, isLed } from '../core/key-groups.ts';
+import { refusalOfKey } from '../core/key-specs.ts';
+import { ERROR_WRONG_TYPE, gatherValues, updateKey } from '../core/node-requests.ts';
+import { push } from '../lists/commands.ts';
+import { replaceAll } from '../sets/commands.ts';
+import { scoredBetween } from '../sorted-sets/score-order.ts';
+import { sendProgram } from '../transactions/commands.ts';
+
+const errorNumber = errorReply("ERR One or more scores can't be converted into double");
+const errorBy = errorReply('ERR BY option of SORT denied due to insufficient ACL permissions.');
+const errorGet = errorReply('ERR GET option of SORT denied due to insufficient ACL permissions.');
+/** Each GET makes the reply longer by all elements, and all of it is in memory at once. */
+const valuesMax = 1_000_000;
+const errorManyValues = errorReply(
+  `ERR SORT with several GET may give ${valuesMax} values; ask for less with LIMIT`,
+);
+const noBytes = new Uint8Array(0);
+
+type Value = Uint8Array | undefined;
+
+interface Options {
+  isDescending: boolean;
+  isAlpha: boolean;
+  offset: number;
+  /** Below 0: all. */
+  count: number;
+  /** Names the keys to sort by. */
+  by: ByteString | undefined;
+  /** A BY without a `*` was given: the elements stay in their order, whatever else is said. */
+  isUnsorted: boolean;
+  readonly gets: ByteString[];
+  store: ByteString | undefined;
+}
+
+function optionsOf(call: Call): Options {
+  const { args, command } = call;
+  const options: Options = {
+    ...{ isDescending: false, isAlpha: false, offset: 0, count: -1 },
+    ...{ by: undefined, isUnsorted: false, gets: [], store: undefined },
+  };
+  for (let at = 2; at < args.length; at++) {
+    const word = args[at]!;
+    const value = args[at + 1];
+    if (isWord(word, 'ASC')) options.isDescending = false;
+    else if (isWord(word, 'DESC')) options.isDescending = true;
+    else if (isWord(word, 'ALPHA')) options.isAlpha = true;
+    else if (value === undefined) syntaxError();
+    else if (isWord(word, 'LIMIT') && args[at + 2] !== undefined) {
+      options.offset = Math.max(0, clampedIntegerOf(value));
+      options.count = clampedIntegerOf(args[at + 2]!);
+      at += 2;
+    } else {
+      if (isWord(word, 'BY')) {
+        options.by = byteString(value);
+        options.isUnsorted ||= !options.by.includes('*');
+        if (options.by.includes('*') && !mayReadAll(call)) refuse(errorBy);
+      } else if (isWord(word, 'GET')) {
+        if (!mayReadAll(call)) refuse(errorGet);
+        options.gets.push(byteString(value));
+      } else if (isWord(word, 'STORE') && command.fullName === 'sort') options.store = targetOf(value);
+      else syntaxError();
+      at++;
+    }
+  }
+  return options;
+}
+
+/** The key behind STORE. */
+function targetOf(bytes: Uint8Array): ByteString {
+  const key = byteString(bytes);
+  const refusal = refusalOfKey(key);
+  return refusal === undefined ? key : refuse(refusal);
+}
+
+/** In the order that they have there; undefined for what cannot be sorted. */
+function elementsOf(collection: Collection): Uint8Array[] | undefined {
+  switch (collection.kind) {
+    case 0:
+      return [];
+    case KIND_LIST:
+      return collection.names().map((name) => collection.get(name)!.value);
+    case KIND_SET:
+      return collection.names().map(bytesOf);
+    case KIND_SORTED_SET:
+      return scoredBetween(collection, 0, collection.size).map(({ member }) => bytesOf(member));
+    default:
+      return undefined;
+  }
+}
+
+/** The key and the field that a pattern names for an element; undefined if it names none. */
+function referenceOf(
+  pattern: ByteString,
+  element: ByteString,
+): { readonly key: ByteString; readonly field: ByteString | undefined } | undefined {
+  const star = pattern.indexOf('*');
+  if (star < 0) return undefined;
+  const arrow = pattern.indexOf('->', star + 1);
+  const isField = arrow >= 0 && arrow + 2 < pattern.length;
+  const after = pattern.slice(star + 1, isField ? arrow : undefined);
+  const key = pattern.slice(0, star) + element + after;
+  if (refusalOfKey(key) !== undefined) return undefined;
+  return { key, field: isField ? pattern.slice(arrow + 2) : undefined };
+}
+
+/** What each pattern names for each element: all of the first element, then all of the second. */
+function lookUp(
+  call: Call,
+  patterns: readonly ByteString[],
+  elements: readonly Uint8Array[],
+  then: (values: readonly Value[]) => void,
+): void {
+  const { data, requestOptions, session } = call;
+  const prefix = databasePrefix(session.database);
+  const wanted = elements.flatMap((element) => patterns.map((pattern) => ({ element, pattern })));
+  const ask = (
+    pattern: ByteString,
+    at: number,
+    done: (error: CodedError | undefined, value: Value) => void,
+  ): void => {
+    const { element } = wanted[at]!;
+    const reference = referenceOf(pattern, byteString(element));
+    if (pattern === '#' || reference === undefined) {
+      done(undefined, pattern === '#' ? element : undefined);
+      return;
+    }
+    const { field } = reference;
+    const key = prefix + reference.key;
+    if (field === undefined) {
+      data.read(key, requestOptions, (error, row) =>
+        done(error, row !== undefined && rowKind(row) === KIND_STRING ? rowValue(row) : undefined),
+      );
+    } else {
+      data.readCollection(key, requestOptions, (error, hash) => {
+        if (hash?.kind === 0) data.tell(key, 'keymiss');
+        done(error, hash?.kind === KIND_HASH ? hash.get(field)?.value : undefined);
+      });
+    }
+  };
+  // A program asks for all keys that it lacks before it runs again: else it would run once for each.
+  let unknown: KeyUnknown | undefined;
+  const askOrNote: typeof ask = (pattern, at, done) => {
+    try {
+      ask(pattern, at, done);
+    } catch (error) {
+      if (!(error instanceof KeyUnknown)) throw error;
+      unknown = error;
+      done(undefined, undefined);
+    }
+  };
+  gatherValues<Value>(
+    call,
+    wanted.map(({ pattern }) => pattern),
+    askOrNote,
+    (values) => {
+      if (unknown !== undefined) throw unknown;
+      then(values);
+    },
+  );
+}
+
+/** As C reads a number, up to the first zero byte; nothing is 0. */
+function numberOf(value: Value): number | undefined {
+  const text = byteString(value ?? noBytes)
+    .split('\0', 1)[0]!
+    .trimStart();
+  return text === '' ? 0 : parseDouble(text);
+}
+
+/** @param weights of the elements. @returns undefined if one of them is to be a number and is none */
+function sorted(
+  elements: readonly Uint8Array[],
+  weights: readonly Value[],
+  { isAlpha, isDescending }: Options,
+): Uint8Array[] | undefined {
+  const sign = isDescending ? -1 : 1;
+  const items = elements.map((element, at) => ({
+    element,
+    text: weights[at],
+    number: isAlpha ? 0 : numberOf(weights[at]),
+  }));
+  if (items.some(({ number }) => number === undefined)) return undefined;
+  type Item = (typeof items)[0];
+  const compareTexts = (a: Value, b: Value): number => {
+    if (a === undefined || b === undefined) return Number(a !== undefined) - Number(b !== undefined);
+    return compareBytes(a, b);
+  };
+  const compare = (a: Item, b: Item): number =>
+    isAlpha ? compareTexts(a.text, b.text) : a.number! - b.number! || compareBytes(a.element, b.element);
+  return items.sort((a, b) => sign * compare(a, b)).map(({ element }) => element);
+}
+
+/** The patterns that name other keys. */
+function patternsOf({ by, isUnsorted, gets }: Options): readonly ByteString[] {
+  return (by === undefined || isUnsorted ? gets : [by, ...gets]).filter((pattern) => pattern.includes('*'));
+}
+
+/** Returns true if all keys that a pattern can name lie in the slot of the sorted key: their hash tag stands before the `*`. */
+function staysInSlot({ key, session }: Call, pattern: ByteString): boolean {
+  const fixed = databasePrefix(session.database) + pattern.slice(0, pattern.indexOf('*'));
+  return /^[^{]*\{[^}]+\}/.test(fixed) && slotOf(fixed) === slotOf(key);
+}
+
+/** Runs as one program if it touches several keys, all of one slot and not too many; else key by key. */
+function sort(call: Call): void {
+  const { keys, key, data, requestOptions } = call;
+  const options = optionsOf(call);
+  const patterns = patternsOf(options);
+  const isOfSlot = areOfOneSlot(keys) && patterns.every((pattern) => staysInSlot(call, pattern));
+  const isOfOneKey = keys.length + patterns.length === 1;
+  if (call.isInProgram || isOfOneKey || !isOfSlot || !call.node.takesPrograms(key)) {
+    sortByKey(call, options);
+    return;
+  }
+  const asProgram = (): void =>
+    sendProgram([call], (error, replies) => {
+      if (error === undefined) call.reply(replies[0]!);
+      else if (mayFallBack(call, options, error)) sortByKey(call, options);
+      else call.fail(error.outcome === 'unknown' && options.store === undefined ? asRead(error) : error);
+    });
+  const counted: CollectionDone = (error, collection) => {
+    if (error !== undefined) call.fail(error);
+    else if (collection!.size * Math.max(1, patterns.length) > GROUP_KEYS_MAX) sortByKey(call, options);
+    else asProgram();
+  };
+  data.readCollection(key, requestOptions, counted);
+}
+
+/** After a program failed. `invalid`: its keys are of both kinds (`src/commands/core/key-groups.ts`), or its reply is too large. */
+function mayFallBack(call: Call, { store }: Options, { code, outcome }: CodedError): boolean {
+  if (outcome === 'unknown' && store !== undefined) return false;
+  return code === 'invalid' || !isLed(call, call.key);
+}
+
+function asRead({ code }: CodedError): CodedError {
+  return new CodedError(code, 'none', 'the coordinator of the slot did not answer');
+}
+
+function sortByKey(call: Call, options: Options): void {
+  const { by, gets, offset, count } = options;
+  const finish = (elements: readonly Uint8Array[] | undefined): void => {
+    if (elements === undefined) {
+      call.reply(errorNumber);
+      return;
+    }
+    const shown = elements.slice(offset, count < 0 ? undefined : offset + count);
+    if (gets.length === 0) answer(call, options, shown);
+    else if (gets.length > 1 && gets.length * shown.length > valuesMax) call.reply(errorManyValues);
+    else lookUp(call, gets, shown, (values) => answer(call, options, values));
+  };
+  call.data.readCollection(call.key, call.requestOptions, (error, collection) => {
+    if (collection?.kind === 0) call.data.tell(call.key, 'keymiss');
+    const elements = error === undefined ? elementsOf(collection!) : undefined;
+    if (error !== undefined) call.fail(error);
+    else if (elements === undefined) call.reply(ERROR_WRONG_TYPE);
+    else if (options.isUnsorted) finish(options.isDescending ? elements.reverse() : elements);
+    else if (by === undefined) finish(sorted(elements, elements, options));
+    else lookUp(call, [by], elements, (weights) => finish(sorted(elements, weights, options)));
+  });
+}
+
+function answer(call: Call, { store }: Options, values: readonly Value[]): void {
+  if (store === undefined) {
+    call.reply(values.map((value) => value ?? null));
+    return;
+  }
+  const { data, session } = call;
+  const target = databasePrefix(session.database) + store;
+  const args = [bytesOf(target), ...values.map((value) => value ?? noBytes)];
+  updateKey(call, target, STORE_LIST_PROGRAM, args, (error, wasThere) => {
+    if (error !== undefined) {
+      call.fail(error);
+      return;
+    }
+    if (values.length === 0) {
+      if (wasThere === 1) data.tell(target, 'del');
+    } else {
+      if (wasThere === 0) data.tell(target, 'new');
+      data.tell(target, 'sortstore');
+    }
+    call.reply(values.length);
+  });
+}
+
+/** The program behind STORE. */
+export const STORE_LIST_PROGRAM = 'store-list';
+
+/** `store-list key element …`: the key becomes this list, or goes if it is empty. Replies whether the key was there. */
+export const STORE_LIST: Program = {
+  keysOf: ([key]) => [byteString(key!)],
+  run(view, [key, ...elements]) {
+    const target = view.collection(byteString(key!));
+    const wasThere = target.kind !== 0;
+    replaceAll(target, KIND_LIST);
+    push(target, 'right', elements);
+    return wasThere ? 1 : 0;
+  },
+};
+
+export const SORT_HANDLERS: HandlerTable = { sort, sort_ro: sort };

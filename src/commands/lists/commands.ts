@@ -1,0 +1,252 @@
+/**
+ * Lists: the name of a value is its position (`positions.ts`). LMPOP, and what may wait, is in `src/commands/blocking/commands.ts`.
+ *
+ * Checks stand in the order that Redis has them in, so that the same one of several errors is told.
+ */
+
+import { type ByteString, equalBytes } from '../../base/bytes.ts';
+import { NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { KIND_LIST } from '../../rows/names.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
+import { expectKind, reading, readingAny, readingValues, writing, writingAny } from '../core/collections.ts';
+import type { Call, Handler, HandlerTable } from '../core/command.ts';
+import { ERROR_NO_KEY, errorReply } from '../core/error-replies.ts';
+import { signedCountOf } from '../core/pick-random.ts';
+import { positionAtEnd, positionBetween, type Side } from './positions.ts';
+
+const errorNotPositive = errorReply('ERR value is out of range, must be positive');
+const errorIndex = errorReply('ERR index out of range');
+const errorRank = errorReply(
+  "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list",
+);
+const errorCount = errorReply("ERR COUNT can't be negative");
+const errorLength = errorReply("ERR MAXLEN can't be negative");
+const errorKeyCount = errorReply('ERR numkeys should be greater than 0');
+const errorTaken = errorReply('ERR count should be greater than 0');
+
+export function sideOf(word: Uint8Array): Side {
+  if (isWord(word, 'LEFT')) return 'left';
+  return isWord(word, 'RIGHT') ? 'right' : syntaxError();
+}
+
+export function push(list: Collection, side: Side, elements: readonly Uint8Array[]): number {
+  for (const element of elements) {
+    const outermost = list.nameAt(side === 'left' ? 0 : -1);
+    list.set(positionAtEnd(outermost, side, list.mark()), element);
+  }
+  return list.size;
+}
+
+/** Takes up to so many elements from an end. */
+function pop(list: Collection, side: Side, count: number): Uint8Array[] {
+  const { size } = list;
+  const taken =
+    side === 'left'
+      ? list.namesBetween(0, count)
+      : list.namesBetween(Math.max(size - count, 0), size).reverse();
+  return taken.map((name) => {
+    const { value } = list.get(name)!;
+    list.delete(name);
+    return value;
+  });
+}
+
+/** @param only nothing is pushed to a list that is not there */
+function pushing(side: Side, isOnly = false): Handler {
+  return writing(KIND_LIST, ({ args }, list) =>
+    isOnly && list!.kind === 0 ? 0 : push(list!, side, args.slice(2)),
+  );
+}
+
+function popping(side: Side): Handler {
+  return writingAny((call, list) => {
+    const { args, command } = call;
+    if (args.length > 3) {
+      refuse(errorReply(`ERR wrong number of arguments for '${command.fullName}' command`));
+    }
+    const count = args.length === 3 ? clampedIntegerOf(args[2]!, errorNotPositive) : undefined;
+    if (count !== undefined && count < 0) refuse(errorNotPositive);
+    expectKind(list!, KIND_LIST);
+    if (count === undefined) return pop(list!, side, 1)[0] ?? null;
+    if (list!.kind === 0) return NULL_ARRAY;
+    return count === 0 ? [] : pop(list!, side, count);
+  });
+}
+
+function elementsOf(list: Collection, names: readonly ByteString[]): Uint8Array[] {
+  return names.map((name) => list.get(name)!.value);
+}
+
+/** The position at an index; below 0 it counts from the end. */
+function positionAt(list: Collection, index: Uint8Array): ByteString | undefined {
+  return list.nameAt(clampedIntegerOf(index));
+}
+
+/** The part of a list that LRANGE gives and LTRIM leaves. Both indices are within it, and below 0 count from the end. */
+function rangeOf({ args }: Call, list: Collection): { from: number; to: number } {
+  const [first, last] = [clampedIntegerOf(args[2]!), clampedIntegerOf(args[3]!)];
+  expectKind(list, KIND_LIST);
+  const { size } = list;
+  const from = Math.max(0, first < 0 ? first + size : first);
+  const to = Math.min(size, (last < 0 ? last + size : last) + 1);
+  return { from, to: Math.max(from, to) };
+}
+
+function ltrim(call: Call, list: Collection): RespValue {
+  const { from, to } = rangeOf(call, list);
+  const gone = [...list.namesBetween(0, from), ...list.namesBetween(to, list.size)];
+  if (gone.length === list.size && gone.length > 0) list.clear();
+  else for (const name of gone) list.delete(name);
+  return OK;
+}
+
+function lset({ args }: Call, list: Collection): RespValue {
+  if (list.kind === 0) refuse(ERROR_NO_KEY);
+  const name = positionAt(list, args[2]!) ?? refuse(errorIndex);
+  list.set(name, args[3]!);
+  return OK;
+}
+
+/** So many positions are listed at a time: what is looked for mostly stands near an end. */
+const pageElements = 256;
+
+/**
+ * Where an element stands in a list, from one end on and as far as it is asked for.
+ * @param lengthMax so many are compared
+ */
+function* indicesOf(
+  list: Collection,
+  element: Uint8Array,
+  from: Side,
+  lengthMax = Infinity,
+): Generator<number> {
+  const { size } = list;
+  const compared = Math.min(size, lengthMax);
+  for (let step = 0; step < compared; ) {
+    const end = Math.min(step + pageElements, compared);
+    const page =
+      from === 'left' ? list.namesBetween(step, end) : list.namesBetween(size - end, size - step).reverse();
+    for (const name of page) {
+      if (equalBytes(list.get(name)!.value, element)) yield from === 'left' ? step : size - 1 - step;
+      step++;
+    }
+  }
+}
+
+function linsert({ args }: Call, list: Collection): RespValue {
+  const [, , where, pivot, element] = args as [Uint8Array, Uint8Array, Uint8Array, Uint8Array, Uint8Array];
+  const isAfter = isWord(where, 'AFTER');
+  if (!isAfter && !isWord(where, 'BEFORE')) syntaxError();
+  expectKind(list, KIND_LIST);
+  if (list.kind === 0) return 0;
+  const [at] = indicesOf(list, pivot, 'left');
+  if (at === undefined) return -1;
+  const next = isAfter ? at + 1 : at;
+  const [before, after] = [next === 0 ? undefined : list.nameAt(next - 1), list.nameAt(next)];
+  if (before === undefined || after === undefined) return push(list, isAfter ? 'right' : 'left', [element]);
+  list.set(positionBetween(before, after, list.mark()), element);
+  return list.size;
+}
+
+/** Removes up to so many from the left, or below 0 from the right; 0 for all. */
+function lrem({ args }: Call, list: Collection): RespValue {
+  const count = clampedIntegerOf(args[2]!);
+  expectKind(list, KIND_LIST);
+  const gone: ByteString[] = [];
+  for (const at of indicesOf(list, args[3]!, count < 0 ? 'right' : 'left'))
+    if (gone.push(list.nameAt(at)!) === Math.abs(count)) break;
+  for (const name of gone) list.delete(name);
+  return gone.length;
+}
+
+function naturalOf(bytes: Uint8Array, error: typeof errorCount): number {
+  const value = clampedIntegerOf(bytes, error);
+  return value < 0 ? refuse(error) : value;
+}
+
+function lpos({ args }: Call, list: Collection): RespValue {
+  let rank = 1;
+  let count: number | undefined;
+  let lengthMax = 0;
+  for (let at = 3; at < args.length; at += 2) {
+    const value = args[at + 1];
+    if (value === undefined) syntaxError();
+    if (isWord(args[at]!, 'RANK')) {
+      rank = signedCountOf(value);
+      if (rank === 0) refuse(errorRank);
+    } else if (isWord(args[at]!, 'COUNT')) count = naturalOf(value, errorCount);
+    else if (isWord(args[at]!, 'MAXLEN')) lengthMax = naturalOf(value, errorLength);
+    else syntaxError();
+  }
+  expectKind(list, KIND_LIST);
+  const found: number[] = [];
+  let matches = 0;
+  for (const at of indicesOf(list, args[2]!, rank > 0 ? 'left' : 'right', lengthMax || Infinity))
+    if (++matches >= Math.abs(rank) && found.push(at) === (count ?? 1)) break;
+  return count === undefined ? (found[0] ?? null) : found;
+}
+
+/** Takes an element from one list and pushes it to another, or to the other end of the same. */
+function move(source: Collection, destination: Collection, from: Side, to: Side): RespValue {
+  expectKind(source, KIND_LIST);
+  if (source.kind === 0) return null;
+  expectKind(destination, KIND_LIST);
+  destination.kindNew = KIND_LIST;
+  const name = source.nameAt(from === 'left' ? 0 : -1)!;
+  const { value } = source.get(name)!;
+  // First there, then gone here: a list that is turned round never ends, and keeps its time of expiry.
+  push(destination, to, [value]);
+  source.delete(name);
+  return value;
+}
+
+/** What LMPOP and BLMPOP say behind their keys. @param countAt the argument that says how many keys there are */
+export function mpopOf(args: readonly Uint8Array[], countAt: number): { side: Side; count: number } {
+  const keyCount = clampedIntegerOf(args[countAt]!, errorKeyCount);
+  if (keyCount < 1) refuse(errorKeyCount);
+  const [where, word, count, ...more] = args.slice(countAt + keyCount + 1);
+  const side = where === undefined ? syntaxError() : sideOf(where);
+  if (word === undefined) return { side, count: 1 };
+  if (count === undefined || !isWord(word, 'COUNT')) syntaxError();
+  const most = clampedIntegerOf(count, errorTaken);
+  if (most < 1) refuse(errorTaken);
+  return more.length > 0 ? syntaxError() : { side, count: most };
+}
+
+/** LMPOP of keys of one slot: takes elements from the first list that has some. */
+export const popFirst: Handler = writingAny(({ args }, ...lists) => {
+  const { side, count } = mpopOf(args, 1);
+  const at = lists.findIndex(({ kind }) => kind !== 0);
+  if (at < 0) return NULL_ARRAY;
+  expectKind(lists[at]!, KIND_LIST);
+  return [args[at + 2]!, pop(lists[at]!, side, count)];
+});
+
+export const LISTS_HANDLERS: HandlerTable = {
+  lpush: pushing('left'),
+  rpush: pushing('right'),
+  lpushx: pushing('left', true),
+  rpushx: pushing('right', true),
+  lpop: popping('left'),
+  rpop: popping('right'),
+  llen: readingValues(KIND_LIST, (_, list) => list.size),
+  lindex: reading(KIND_LIST, ({ args }, list) => {
+    if (list!.kind === 0) return null;
+    const name = positionAt(list!, args[2]!);
+    return name === undefined ? null : list!.get(name)!.value;
+  }),
+  lrange: readingAny((call, list) => {
+    const { from, to } = rangeOf(call, list!);
+    return elementsOf(list!, list!.namesBetween(from, to));
+  }),
+  lpos: readingAny((call, list) => lpos(call, list!)),
+  lset: writing(KIND_LIST, (call, list) => lset(call, list!)),
+  linsert: writingAny((call, list) => linsert(call, list!)),
+  lrem: writingAny((call, list) => lrem(call, list!)),
+  ltrim: writingAny((call, list) => ltrim(call, list!)),
+  lmove: writingAny(({ args }, source, destination) =>
+    move(source!, destination!, sideOf(args[3]!), sideOf(args[4]!)),
+  ),
+  rpoplpush: writingAny((_, source, destination) => move(source!, destination!, 'right', 'left')),
+};

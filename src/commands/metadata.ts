@@ -1,0 +1,58 @@
+/**
+ * The table: every command Dure knows. What is not here is an unknown command, said as Redis says it.
+ */
+
+import { BITS_COMMANDS } from './bitmaps/metadata.ts';
+import { BLOCKING_COMMANDS } from './blocking/metadata.ts';
+import { CLUSTER_COMMANDS } from './cluster/metadata.ts';
+import { SENTINEL_COMMANDS } from './cluster/sentinel-metadata.ts';
+import { CONNECTION_COMMANDS } from './connection/metadata.ts';
+import type { CommandSpec } from './core/command.ts';
+import { DUMPS_COMMANDS } from './dump/metadata.ts';
+import { DURE_COMMANDS } from './dure/metadata.ts';
+import { GEO_COMMANDS } from './geo/metadata.ts';
+import { HASHES_COMMANDS } from './hashes/metadata.ts';
+import { HYPERLOGLOGS_COMMANDS } from './hyperloglog/metadata.ts';
+import { KEYS_COMMANDS } from './keys/metadata.ts';
+import { SORT_COMMANDS } from './keys/sort-metadata.ts';
+import { LISTS_COMMANDS } from './lists/metadata.ts';
+import { MONITORING_COMMANDS } from './monitoring/metadata.ts';
+import { PUBSUB_COMMANDS } from './pubsub/metadata.ts';
+import { FUNCTIONS_COMMANDS } from './scripting/functions-metadata.ts';
+import { SCRIPTS_COMMANDS } from './scripting/metadata.ts';
+import { DIAGNOSTICS_COMMANDS } from './server/diagnostics-metadata.ts';
+import { SERVER_COMMANDS } from './server/metadata.ts';
+import { REFUSED_COMMANDS } from './server/unsupported-metadata.ts';
+import { SETS_COMMANDS } from './sets/metadata.ts';
+import { SORTED_SETS_COMMANDS } from './sorted-sets/metadata.ts';
+import { STREAMS_COMMANDS } from './streams/metadata.ts';
+import { STRINGS_COMMANDS } from './strings/metadata.ts';
+import { TRANSACTIONS_COMMANDS } from './transactions/metadata.ts';
+
+export const COMMANDS: readonly CommandSpec[] = [
+  ...STRINGS_COMMANDS,
+  ...BITS_COMMANDS,
+  ...HYPERLOGLOGS_COMMANDS,
+  ...KEYS_COMMANDS,
+  ...DUMPS_COMMANDS,
+  ...SORT_COMMANDS,
+  ...HASHES_COMMANDS,
+  ...STREAMS_COMMANDS,
+  ...LISTS_COMMANDS,
+  ...SETS_COMMANDS,
+  ...SORTED_SETS_COMMANDS,
+  ...BLOCKING_COMMANDS,
+  ...GEO_COMMANDS,
+  ...TRANSACTIONS_COMMANDS,
+  ...PUBSUB_COMMANDS,
+  ...SCRIPTS_COMMANDS,
+  ...FUNCTIONS_COMMANDS,
+  ...CONNECTION_COMMANDS,
+  ...SERVER_COMMANDS,
+  ...DIAGNOSTICS_COMMANDS,
+  ...MONITORING_COMMANDS,
+  ...REFUSED_COMMANDS,
+  ...CLUSTER_COMMANDS,
+  ...SENTINEL_COMMANDS,
+  ...DURE_COMMANDS,
+];

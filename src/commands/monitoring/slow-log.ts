@@ -1,0 +1,103 @@
+/**
+ * Logs of single commands, for SLOWLOG and COMMANDLOG: those that took longest to answer, and those whose request or reply was
+ * largest. The last of them are kept, with the beginning of their arguments.
+ */
+
+import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../../base/bytes.ts';
+import { Slab } from '../../base/slab.ts';
+import type { RespValue } from '../../resp/value.ts';
+
+const lengthDefault = 128;
+const argumentsMax = 32;
+const argumentBytesMax = 128;
+
+export interface LoggedCall {
+  readonly args: readonly Uint8Array[];
+  /** Of the client. */
+  readonly address: string;
+  readonly name: ByteString;
+  readonly user: ByteString;
+  /** Wall time, milliseconds. */
+  readonly endedAt: number;
+  /** Microseconds from its start to its reply, or bytes. */
+  readonly amount: number;
+}
+
+interface Entry extends Omit<LoggedCall, 'args'> {
+  readonly id: number;
+  /** See `beginningsOf`. */
+  readonly beginnings: Uint8Array;
+}
+
+export class CallLog {
+  /** The last first. */
+  readonly #entries: Entry[] = [];
+  readonly #slab: Slab = new Slab();
+  #next = 0;
+  /** What reaches it is kept; infinity: nothing is. */
+  least: number;
+  #lengthMax = lengthDefault;
+
+  constructor(least: number) {
+    this.least = least;
+  }
+
+  get lengthMax(): number {
+    return this.#lengthMax;
+  }
+
+  set lengthMax(entries: number) {
+    this.#lengthMax = entries;
+    this.#entries.length = Math.min(this.#entries.length, entries);
+  }
+
+  note({ args, address, name, user, endedAt, amount }: LoggedCall): void {
+    const beginnings = beginningsOf(args, this.#slab);
+    this.#entries.unshift({ id: this.#next++, beginnings, address, name, user, endedAt, amount });
+    if (this.#entries.length > this.#lengthMax) this.#entries.pop();
+  }
+
+  get length(): number {
+    return this.#entries.length;
+  }
+
+  /** @param user whose commands alone are told; those of all if left out */
+  last(count: number, user?: ByteString): readonly RespValue[] {
+    const told = this.#entries.filter((entry) => user === undefined || entry.user === user);
+    return told.slice(0, count).map(shown);
+  }
+
+  clear(): void {
+    this.#entries.length = 0;
+  }
+}
+
+/**
+ * How many arguments there are, and length and first bytes of those that are shown. At an overloaded node each command is slow, so
+ * words are made only for who asks.
+ */
+function beginningsOf(args: readonly Uint8Array[], slab: Slab): Uint8Array {
+  const kept = args.length > argumentsMax ? args.slice(0, argumentsMax - 1) : args;
+  let bytes = 4;
+  for (const { length } of kept) bytes += 4 + Math.min(length, argumentBytesMax);
+  const writer = new ByteWriter(bytes, slab);
+  writer.u32(args.length);
+  for (const arg of kept) {
+    writer.u32(arg.length);
+    writer.raw(arg.length > argumentBytesMax ? arg.subarray(0, argumentBytesMax) : arg);
+  }
+  return writer.bytes;
+}
+
+function shown({ id, beginnings, address, name, endedAt, amount }: Entry): RespValue {
+  const reader = new ByteReader(beginnings);
+  const count = reader.u32();
+  const words: ByteString[] = [];
+  while (reader.remaining > 0) {
+    const length = reader.u32();
+    const word = byteString(reader.raw(Math.min(length, argumentBytesMax)));
+    words.push(word.length < length ? `${word}... (${length - word.length} more bytes)` : word);
+  }
+  if (words.length < count) words.push(`... (${count - words.length} more arguments)`);
+  return [id, Math.floor(endedAt / 1000), Math.round(amount), words.map(bytesOf), address, bytesOf(name)];
+}

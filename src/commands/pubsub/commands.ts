@@ -1,0 +1,194 @@
+/**
+ * Publish and subscribe: SUBSCRIBE and its kin, PUBLISH, PUBSUB.
+ *
+ * A connection that speaks RESP2 and has subscriptions may say little else, since its replies could not be told from
+ * messages: `refusalOfListener`.
+ */
+
+import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { matchesGlob, PATTERN_CHARS_MAX } from '../../base/glob.ts';
+import { TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, type TopicKind } from '../../node/api/pubsub.ts';
+import { type ErrorReply, PushReply, Replies, type RespValue } from '../../resp/value.ts';
+import { slotOf } from '../../ring/slots.ts';
+import { primaryOf } from '../cluster/commands.ts';
+import { refuse } from '../core/arguments.ts';
+import type { Call, Command, HandlerTable } from '../core/command.ts';
+import { errorReply, replyOfError } from '../core/error-replies.ts';
+import { gather } from '../core/node-requests.ts';
+import type { QueuedCommand } from '../core/queued-commands.ts';
+import type { Session } from '../core/session.ts';
+import { Listener } from '../core/subscriber.ts';
+
+/** The longest channel, as of keys: what fits in the messages between nodes. */
+const nameBytesMax = 65_000;
+
+const allowed: ReadonlySet<string> = new Set([
+  'subscribe',
+  'psubscribe',
+  'ssubscribe',
+  'unsubscribe',
+  'punsubscribe',
+  'sunsubscribe',
+  'ping',
+  'quit',
+  'reset',
+]);
+
+/** Whether all that is sent to a connection is taken for messages. */
+export function onlyListens({ protocol, listener }: Session): boolean {
+  return protocol === 2 && listener !== undefined && listener.size > 0;
+}
+
+/** Why a connection that only listens may not say this; undefined if it may. */
+export function refusalOfListener(session: Session, { fullName }: Command): ErrorReply | undefined {
+  if (!onlyListens(session) || allowed.has(fullName)) return undefined;
+  return errorReply(
+    `ERR Can't execute '${fullName}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`,
+  );
+}
+
+/**
+ * A call starts: messages that reach its connection from now on are sent behind its reply. Commands that may wait without a
+ * limit hold nothing back; they are barriers, so no earlier reply is outstanding.
+ */
+export function holdMessagesBehind(call: Call): void {
+  const { session, command, context } = call;
+  const isExec = command.fullName === 'exec';
+  const subscribes = ({ index }: QueuedCommand): boolean =>
+    context.table.all[index]!.fullName.endsWith('subscribe');
+  if (isExec && session.queued?.list.some(subscribes))
+    session.listener ??= new Listener(call.node.pubsub, session);
+  const { listener } = session;
+  if (listener === undefined || (listener.size === 0 && !isExec)) return;
+  if (command.flags.has('blocking') || (command.barrier && !command.takesPolicy && !isExec)) return;
+  call.complete = listener.order.start(call.complete);
+}
+
+/** What is wrong with a name, if anything is. */
+function problemOf(kind: TopicKind, name: ByteString): ErrorReply | undefined {
+  const most = kind === TOPIC_PATTERN ? PATTERN_CHARS_MAX : nameBytesMax;
+  if (name.length <= most) return undefined;
+  const what = kind === TOPIC_PATTERN ? 'pattern' : 'channel';
+  return errorReply(`ERR ${what} is too long: ${name.length} bytes, the limit is ${most}`);
+}
+
+function checkName(kind: TopicKind, name: ByteString): void {
+  const problem = problemOf(kind, name);
+  if (problem !== undefined) refuse(problem);
+}
+
+/** Replies to SUBSCRIBE and UNSUBSCRIBE are messages: they are sent whatever CLIENT REPLY says. */
+function answer(call: Call, replies: readonly RespValue[]): void {
+  call.muted = false;
+  call.reply(replies.length === 1 ? replies[0]! : new Replies(replies));
+}
+
+function subscribing(kind: TopicKind, word: string): (call: Call) => void {
+  return (first) => {
+    const { session, node } = first;
+    const asked = [first, ...first.takeAlike()].map((call) => {
+      const names = call.args.slice(1).map((arg) => byteString(arg));
+      const problem = names.map((name) => problemOf(kind, name)).find((found) => found !== undefined);
+      return { call, names: problem === undefined ? names : [], problem };
+    });
+    session.listener ??= new Listener(node.pubsub, session);
+    const { listener } = session;
+    const all = asked.flatMap(({ names }) => names);
+    node.pubsub.subscribe(kind, all, listener, (error) => {
+      const answers = asked.map(({ names, problem }): readonly RespValue[] => {
+        const failure = problem ?? (error === undefined ? undefined : replyOfError(error));
+        if (failure !== undefined) return [failure];
+        return names.map((name) => {
+          listener.names[kind]!.add(name);
+          return new PushReply([word, bytesOf(name), listener.countOf(kind)]);
+        });
+      });
+      // All are subscribed before the first is answered, since that lets others begin.
+      for (const [at, { call }] of asked.entries()) answer(call, answers[at]!);
+      // It ended while other nodes were told.
+      if (session.closed) listener.end();
+    });
+  };
+}
+
+function unsubscribing(kind: TopicKind, word: string): (call: Call) => void {
+  return (call) => {
+    const { session, args, node } = call;
+    const { listener } = session;
+    const known = listener?.names[kind] ?? new Set<ByteString>();
+    const names = args.length > 1 ? args.slice(1).map((arg) => byteString(arg)) : [...known];
+    if (listener !== undefined) node.pubsub.unsubscribe(kind, names, listener);
+    const replies = names.map((name) => {
+      known.delete(name);
+      return new PushReply([word, bytesOf(name), listener?.countOf(kind) ?? 0]);
+    });
+    if (replies.length === 0) replies.push(new PushReply([word, null, listener?.countOf(kind) ?? 0]));
+    answer(call, replies);
+  };
+}
+
+function publishing(kind: TopicKind): (call: Call) => void {
+  return (call) => {
+    const { args, node } = call;
+    const channel = byteString(args[1]!);
+    checkName(kind, channel);
+    node.pubsub.publish(kind, channel, args[2]!, (error, receivers) => {
+      if (error !== undefined) call.fail(error);
+      else call.reply(receivers);
+    });
+  };
+}
+
+function listing(kind: TopicKind): (call: Call) => void {
+  return (call) => {
+    const { args, node } = call;
+    if (args.length > 3) {
+      const word = byteString(args[1]!).toUpperCase();
+      refuse(
+        errorReply(`ERR unknown subcommand or wrong number of arguments for '${word}'. Try PUBSUB HELP.`),
+      );
+    }
+    const pattern = args.length > 2 ? call.text(2) : '*';
+    checkName(TOPIC_PATTERN, pattern);
+    const { rights } = call.session.account;
+    const isShown = (name: ByteString): boolean =>
+      matchesGlob(pattern, name) && (rights === undefined || rights.showsChannel(name));
+    call.reply([...node.pubsub.names(kind)].filter(isShown).map(bytesOf));
+  };
+}
+
+/**
+ * Subscribers of each name in the whole cluster. Of a shard channel only the node tells them that CLUSTER SLOTS shows as
+ * the master of its slot: clients of a cluster ask all nodes and add up.
+ */
+function counting(kind: TopicKind): (call: Call) => void {
+  return (call) => {
+    const { node } = call;
+    const names = call.args.slice(2).map((arg) => byteString(arg));
+    gather<number>(
+      call,
+      names,
+      (name, _, done) => {
+        if (kind === TOPIC_SHARD && primaryOf(call, slotOf(name)) !== node.id) done(undefined, 0);
+        else node.pubsub.count(kind, name, (subscribers) => done(undefined, subscribers));
+      },
+      (counts) => call.reply(names.flatMap((name, at): RespValue[] => [bytesOf(name), counts[at]!])),
+    );
+  };
+}
+
+export const PUBSUB_HANDLERS: HandlerTable = {
+  subscribe: subscribing(TOPIC_CHANNEL, 'subscribe'),
+  psubscribe: subscribing(TOPIC_PATTERN, 'psubscribe'),
+  ssubscribe: subscribing(TOPIC_SHARD, 'ssubscribe'),
+  unsubscribe: unsubscribing(TOPIC_CHANNEL, 'unsubscribe'),
+  punsubscribe: unsubscribing(TOPIC_PATTERN, 'punsubscribe'),
+  sunsubscribe: unsubscribing(TOPIC_SHARD, 'sunsubscribe'),
+  publish: publishing(TOPIC_CHANNEL),
+  spublish: publishing(TOPIC_SHARD),
+  'pubsub|channels': listing(TOPIC_CHANNEL),
+  'pubsub|shardchannels': listing(TOPIC_SHARD),
+  'pubsub|numpat': (call) => call.reply(call.node.pubsub.names(TOPIC_PATTERN).size),
+  'pubsub|numsub': counting(TOPIC_CHANNEL),
+  'pubsub|shardnumsub': counting(TOPIC_SHARD),
+};

@@ -1,0 +1,264 @@
+/**
+ * EVAL and its like, and SCRIPT: programs in Lua on keys of one slot.
+ *
+ * A script travels with its request to the coordinator of its slot, so that needs not know it before. One that names no key is
+ * begun here; if it uses one all the same, it is sent on to the coordinator of that key, and begins anew.
+ */
+
+import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import { type KeysApi, KeyUnknown } from '../../node/api/api.ts';
+import type { Script } from '../../ports/scripts.ts';
+import { ErrorReply, OK } from '../../resp/value.ts';
+import { slotOf } from '../../ring/slots.ts';
+import { isWord, refuse } from '../core/arguments.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+import { CommandError, errorReply } from '../core/error-replies.ts';
+import { keyCountOf, keysOf } from '../core/key-specs.ts';
+import { gather } from '../core/node-requests.ts';
+import { publishAll } from '../core/outbox.ts';
+import { type QueuedCommand, TRANSACTION_BYTES_MAX } from '../core/queued-commands.ts';
+import type { Session } from '../core/session.ts';
+import type { CallerRights } from './caller.ts';
+import {
+  decodeScriptResult,
+  encodeScript,
+  SCRIPT_PROGRAM,
+  type ScriptResult,
+  type ScriptRun,
+} from './codec.ts';
+import { packFunction } from './libraries.ts';
+import { ERROR_SCRIPT_SLOT } from './runner.ts';
+import { readScript } from './shebang.ts';
+
+const errorNoScript = errorReply('NOSCRIPT No matching script. Please use EVAL.');
+const errorKeysMany = errorReply("ERR Number of keys can't be greater than number of args");
+const errorKeysNegative = errorReply("ERR Number of keys can't be negative");
+export const ERROR_NOT_BUSY: ErrorReply = errorReply('NOTBUSY No scripts in execution right now.');
+const errorFlush = errorReply('ERR SCRIPT FLUSH only support SYNC|ASYNC option');
+const errorDebug = errorReply('ERR Use SCRIPT DEBUG YES/SYNC/NO');
+const errorNoDebugger = errorReply('ERR there is no debugger for scripts here; try the script on a Redis');
+const errorFull = errorReply('OOM too many scripts are loaded; SCRIPT FLUSH drops them all');
+const errorTooLarge = errorReply(
+  `ERR a script, its keys and arguments may have ${TRANSACTION_BYTES_MAX} bytes together; nothing was done`,
+);
+const noBytes = new Uint8Array(0);
+
+/** Data of a script that is begun before it is known where it belongs. @param use is told of the keys that it uses */
+function seeker(call: Call, use: (key: ByteString) => void): KeysApi {
+  const found = (key: ByteString): never => {
+    use(key);
+    throw new KeyUnknown();
+  };
+  return {
+    pairBytesMax: call.data.pairBytesMax,
+    eventClasses: 0,
+    tell: () => {},
+    wall: () => call.data.wall(),
+    read: found,
+    readVersions: found,
+    readCollection: found,
+    write: found,
+    update: found,
+    idleSeconds: found,
+    frequency: found,
+  };
+}
+
+function run(call: Call, { sha, source }: Script, mayWrite: boolean): void {
+  const { body, isReadOnly } = readScript(source);
+  runScriptOf(call, { script: { sha, source: body }, name: '', isReadOnly: isReadOnly || !mayWrite });
+}
+
+/** Whatever node runs it, a script may do what its user may. */
+export function rightsOf(session: Session): CallerRights | undefined {
+  const { rights } = session.account;
+  return rights === undefined ? undefined : { rules: rights.encode(), client: session };
+}
+
+/** Runs a script where its keys are, and answers the call. `args` of the call are: name, script, numkeys, keys, arguments. */
+export function runScriptOf(call: Call, what: Pick<ScriptRun, 'script' | 'name' | 'isReadOnly'>): void {
+  const { keys, args, command, context, session } = call;
+  if (keys.length > 1 && keys.some((key) => slotOf(key) !== slotOf(keys[0]!))) refuse(ERROR_SCRIPT_SLOT);
+  const script: ScriptRun = {
+    script: what.script,
+    name: what.name,
+    isReadOnly: what.isReadOnly,
+    keys: session.database === 0 ? keys : keysOf(command, args),
+    args: args.slice(3 + keys.length),
+    database: session.database,
+    seed: context.scripts.seed(),
+    keyFound: '',
+    eventClasses: call.data.eventClasses,
+    rights: rightsOf(session),
+  };
+  const [key] = keys;
+  if (key !== undefined) {
+    send(call, key, script);
+    return;
+  }
+  let keyFound: ByteString | undefined;
+  const data = seeker(call, (used) => {
+    keyFound ??= used;
+  });
+  try {
+    answer(call, context.scripts.run(data, script));
+  } catch (error) {
+    if (keyFound === undefined) throw error;
+    send(call, keyFound, { ...script, keyFound });
+  }
+}
+
+/** Who hears what a script published finds what it wrote. */
+function answer(call: Call, { reply, published }: ScriptResult): void {
+  const { outbox } = call.context;
+  if (outbox === undefined) publishAll(call.node, published, () => call.reply(reply));
+  else {
+    for (const one of published) outbox.push(one);
+    call.reply(reply);
+  }
+}
+
+function send(call: Call, key: ByteString, script: ScriptRun): void {
+  const { data, requestOptions, session } = call;
+  const given = encodeScript(script);
+  if (given.reduce((sum, { length }) => sum + length + 4, 0) > TRANSACTION_BYTES_MAX) refuse(errorTooLarge);
+  data.update(key, SCRIPT_PROGRAM, given, requestOptions, (error, reply, progress) => {
+    if (progress !== undefined) session.noteWrite(progress);
+    if (error !== undefined) call.fail(error);
+    else if (reply instanceof Uint8Array) answer(call, decodeScriptResult(reply));
+    else call.fail(new CodedError('protocol', 'unknown', 'a script was answered with no reply'));
+  });
+}
+
+/** @param error for a number of keys that is none */
+export function checkKeys(call: Call, error?: ErrorReply): void {
+  const count = keyCountOf(call.args, 2, error);
+  if (count > call.args.length - 3) refuse(errorKeysMany);
+  if (count < 0) refuse(errorKeysNegative);
+}
+
+function evaluate(mayWrite: boolean): (call: Call) => void {
+  return (call) => {
+    checkKeys(call);
+    const source = call.args[1]!;
+    checkSource(source);
+    const sha = call.context.scripts.engine.sha1(source);
+    // In a transaction the node that took it has noted the script.
+    if (call.context.outbox === undefined) call.node.scripts.note({ sha, source });
+    run(call, { sha, source }, mayWrite);
+  };
+}
+
+function checkSource({ length }: Uint8Array): void {
+  if (length > TRANSACTION_BYTES_MAX) refuse(errorTooLarge);
+}
+
+function evaluateKnown(mayWrite: boolean): (call: Call) => void {
+  return (call) => {
+    const sha = hashNamed(call.args[1]!);
+    // The node that took a transaction has put in the sources that it found.
+    if (sha === undefined || call.context.outbox !== undefined) refuse(errorNoScript);
+    checkKeys(call);
+    call.node.scripts.find(sha, (script) => {
+      try {
+        if (script === undefined) refuse(errorNoScript);
+        run(call, script, mayWrite);
+      } catch (error) {
+        if (error instanceof CommandError) call.reply(error.reply);
+        else if (error instanceof CodedError) call.fail(error);
+        else throw error;
+      }
+    });
+  };
+}
+
+function hashNamed(name: Uint8Array): string | undefined {
+  return name.length === 40 ? byteString(name).toLowerCase() : undefined;
+}
+
+/**
+ * The commands of a transaction, with the sources of the scripts that they name by their hashes, or as functions: who carries it out may not
+ * know them.
+ */
+export function bringSources(
+  { context, node }: Call,
+  queued: readonly QueuedCommand[],
+  then: (commands: readonly (readonly Uint8Array[])[]) => void,
+): void {
+  const commands = queued.map(({ args }) => args);
+  let waiting = 1;
+  const found = (): void => {
+    if (--waiting === 0) then(commands);
+  };
+  for (const [at, { index, args }] of queued.entries()) {
+    const { fullName } = context.table.all[index]!;
+    if (fullName.startsWith('fcall')) {
+      const [name = noBytes, called = noBytes, ...others] = args;
+      const found = context.scripts.libraries.of(node.notes).functions.get(byteString(called).toLowerCase());
+      commands[at] = [name, found === undefined ? noBytes : packFunction(found), ...others];
+      continue;
+    }
+    if (!fullName.startsWith('eval')) continue;
+    const [, script = noBytes, ...rest] = args;
+    const sha = fullName.startsWith('evalsha') ? hashNamed(script) : undefined;
+    if (sha === undefined) {
+      node.scripts.note({ sha: context.scripts.engine.sha1(script), source: script });
+      continue;
+    }
+    waiting++;
+    node.scripts.find(sha, (known) => {
+      if (known !== undefined) commands[at] = [bytesOf(fullName.replace('sha', '')), known.source, ...rest];
+      found();
+    });
+  }
+  found();
+}
+
+function load(call: Call): void {
+  const { engine } = call.context.scripts;
+  const source = call.args[2]!;
+  checkSource(source);
+  const problem = engine.problemOf(readScript(source).body);
+  if (problem instanceof ErrorReply) refuse(problem);
+  const sha = engine.sha1(source);
+  if (!call.node.scripts.load({ sha, source })) refuse(errorFull);
+  call.reply(sha);
+}
+
+function exists(call: Call): void {
+  const names = call.args.slice(2).map((name) => byteString(name).toLowerCase());
+  gather<boolean>(
+    call,
+    names,
+    (sha, _, done) => call.node.scripts.find(sha, (script) => done(undefined, script !== undefined)),
+    (found) => call.reply(found.map((isThere) => (isThere ? 1 : 0))),
+  );
+}
+
+function flush(call: Call): void {
+  const { args } = call;
+  const isKnown = args.length === 2 || isWord(args[2]!, 'SYNC') || isWord(args[2]!, 'ASYNC');
+  if (args.length > 3 || !isKnown) refuse(errorFlush);
+  call.node.scripts.forget();
+  call.reply(OK);
+}
+
+function debug(call: Call): void {
+  const mode = call.args[2]!;
+  if (isWord(mode, 'NO')) call.reply(OK);
+  else refuse(isWord(mode, 'YES') || isWord(mode, 'SYNC') ? errorNoDebugger : errorDebug);
+}
+
+export const SCRIPTS_HANDLERS: HandlerTable = {
+  eval: evaluate(true),
+  eval_ro: evaluate(false),
+  evalsha: evaluateKnown(true),
+  evalsha_ro: evaluateKnown(false),
+  'script|load': load,
+  'script|exists': exists,
+  'script|flush': flush,
+  // A script holds its node while it runs: when a node reads this, none runs there.
+  'script|kill': () => refuse(ERROR_NOT_BUSY),
+  'script|debug': debug,
+};

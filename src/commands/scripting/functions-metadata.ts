@@ -1,0 +1,137 @@
+/** The command table: functions, see `functions.ts`. */
+
+import type { CommandSpec, KeySpec } from '../core/command.ts';
+
+const keysCounted = (flags: string): KeySpec => ({ first: 0, last: 0, step: 0, countAt: 2, flags });
+const complexity = 'Depends on the function that is executed.';
+const syntax = 'function numkeys:integer [key...] [arg...]';
+const flags = 'noscript stale skip_monitor no_mandatory_keys movablekeys';
+const common = { categories: 'slow scripting', group: 'scripting', since: '7.0.0' };
+const changing = { ...common, categories: 'write slow scripting', order: 'barrier' } as const;
+
+export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = [
+  {
+    ...common,
+    name: 'fcall',
+    arity: -3,
+    flags,
+    keys: keysCounted('RW access update'),
+    summary: 'Invoke a function',
+    complexity,
+    syntax,
+    order: 'update',
+    differs: 'As `EVAL`.',
+  },
+  {
+    ...common,
+    name: 'fcall_ro',
+    arity: -3,
+    flags: `readonly ${flags}`,
+    keys: keysCounted('RO access'),
+    summary: 'Invoke a read-only function',
+    complexity,
+    syntax,
+    order: 'read',
+    differs: 'As `EVAL`.',
+  },
+  {
+    name: 'function',
+    arity: -2,
+    flags: '',
+    categories: 'slow',
+    group: 'scripting',
+    since: '7.0.0',
+    summary: 'A container for function commands',
+    complexity: 'Depends on subcommand.',
+    syntax: '',
+    subcommands: [
+      {
+        ...changing,
+        name: 'delete',
+        arity: 3,
+        flags: 'write noscript',
+        summary: 'Delete a function by name',
+        complexity: 'O(1)',
+        syntax: 'library-name',
+      },
+      {
+        ...common,
+        name: 'dump',
+        arity: 2,
+        flags: 'noscript',
+        summary: 'Dump all functions into a serialized binary payload',
+        complexity: 'O(N) where N is the number of functions',
+        syntax: '',
+      },
+      {
+        ...changing,
+        name: 'flush',
+        arity: -2,
+        flags: 'write noscript',
+        summary: 'Deleting all functions',
+        complexity: 'O(N) where N is the number of functions deleted',
+        syntax: '[flush-type=ASYNC|SYNC]',
+      },
+      {
+        ...common,
+        name: 'help',
+        arity: 2,
+        flags: 'loading stale',
+        summary: 'Show helpful text about the different subcommands',
+        complexity: 'O(1)',
+        syntax: '',
+      },
+      {
+        ...common,
+        name: 'kill',
+        arity: 2,
+        flags: 'noscript allow_busy',
+        summary: 'Kill the function currently in execution.',
+        complexity: 'O(1)',
+        syntax: '',
+        differs: 'As `SCRIPT KILL`.',
+      },
+      {
+        ...common,
+        name: 'list',
+        arity: -2,
+        flags: 'noscript',
+        tips: 'nondeterministic_output_order',
+        summary: 'List information about all the functions',
+        complexity: 'O(N) where N is the number of functions',
+        syntax: '[LIBRARYNAME library-name-pattern] [WITHCODE]',
+      },
+      {
+        ...changing,
+        name: 'load',
+        arity: -3,
+        flags: 'write denyoom noscript',
+        summary: 'Create a function with the given arguments (name, code, description)',
+        complexity: 'O(1) (considering compilation time is redundant)',
+        syntax: '[REPLACE] function-code',
+        differs:
+          'All nodes know the library when it is answered, or as soon as they are reached again: see [scripts](scripts.md#functions).',
+      },
+      {
+        ...changing,
+        name: 'restore',
+        arity: -3,
+        flags: 'write denyoom noscript',
+        summary: 'Restore all the functions on the given payload',
+        complexity: 'O(N) where N is the number of functions on the payload',
+        syntax: 'serialized-value [policy=FLUSH|APPEND|REPLACE]',
+      },
+      {
+        ...common,
+        name: 'stats',
+        arity: 2,
+        flags: 'noscript allow_busy',
+        tips: 'nondeterministic_output',
+        summary: 'Return information about the function currently running (name, description, duration)',
+        complexity: 'O(1)',
+        syntax: '',
+        differs: 'No function is ever running when a node reads this.',
+      },
+    ],
+  },
+];

@@ -1,0 +1,230 @@
+/**
+ * FUNCTION, FCALL and FCALL_RO: scripts that are kept with the data, and called by name.
+ *
+ * A call is a script like any other (`commands.ts`): its library travels with it to the coordinator of its slot.
+ */
+
+import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { matchesGlob } from '../../base/glob.ts';
+import { ErrorReply, MapReply, OK, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
+import { isWord, refuse } from '../core/arguments.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+import { errorReply } from '../core/error-replies.ts';
+import { dumpOf, sourcesOf } from '../dump/functions.ts';
+import { checkKeys, ERROR_NOT_BUSY, runScriptOf } from './commands.ts';
+import {
+  LIBRARY_PREFIX,
+  type Libraries,
+  type Library,
+  libraryNameOf,
+  noteOfLibrary,
+  unpackFunction,
+} from './libraries.ts';
+
+const errorNotFound = errorReply('ERR Function not found');
+const errorNoLibrary = errorReply('ERR Library not found');
+const errorKeys = errorReply('ERR Bad number of keys provided');
+const errorWrites = errorReply('ERR Can not execute a script with write flag using *_ro command.');
+const errorFlush = errorReply('ERR FUNCTION FLUSH only supports SYNC|ASYNC option');
+const errorNoPattern = errorReply('ERR library name argument was not given');
+const errorRestore = errorReply(
+  'ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.',
+);
+const dumpProblems = {
+  damaged: errorReply('ERR DUMP payload version or checksum are wrong'),
+  'no function': errorReply('ERR given type is not a function'),
+  unreadable: errorReply('ERR Failed loading library payload'),
+};
+
+function librariesOf({ context, node }: Call): Libraries {
+  return context.scripts.libraries.of(node.notes);
+}
+
+function callFunction(mayWrite: boolean): (call: Call) => void {
+  return (call) => {
+    const { args, context } = call;
+    const found =
+      context.outbox === undefined
+        ? librariesOf(call).functions.get(call.text(1).toLowerCase())
+        : unpackFunction(args[1]!, context.scripts.libraries);
+    if (found === undefined) refuse(errorNotFound);
+    checkKeys(call, errorKeys);
+    const { name, isWithoutWrites, script } = found;
+    if (!mayWrite && !isWithoutWrites) refuse(errorWrites);
+    runScriptOf(call, { script, name, isReadOnly: isWithoutWrites });
+  };
+}
+
+/** Runs a library to learn its functions. @throws CommandError */
+function readLibrary(
+  { context }: Call,
+  source: Uint8Array,
+  known: ReadonlyMap<ByteString, unknown>,
+): Library {
+  const name = libraryNameOf(source);
+  if (known.has(name)) refuse(errorReply(`ERR Library '${name}' already exists`));
+  const { engine, libraries } = context.scripts;
+  const loaded = engine.functionsOf(libraries.scriptOf(source));
+  if ('problem' in loaded) {
+    refuse(
+      loaded.problem instanceof ErrorReply ? loaded.problem : errorReply('ERR Failed creating the library'),
+    );
+  }
+  const { functions } = loaded;
+  if (functions.length === 0) refuse(errorReply('ERR No functions registered'));
+  return { name, source, functions };
+}
+
+/** Adds libraries to those that `stay`. @throws CommandError where a function would be there twice */
+function checkFunctions(added: readonly Library[], stay: Iterable<Library>): void {
+  const names = new Set(
+    [...stay].flatMap(({ functions }) => functions.map(({ name }) => name.toLowerCase())),
+  );
+  for (const { functions } of added) {
+    for (const { name } of functions) {
+      if (names.has(name.toLowerCase())) refuse(errorReply(`ERR Function ${name} already exists`));
+      names.add(name.toLowerCase());
+    }
+  }
+}
+
+/** Tells all nodes of libraries that are new, and that others are gone. */
+function change(
+  call: Call,
+  added: readonly Library[],
+  dropped: Iterable<ByteString>,
+  reply: RespValue,
+): void {
+  const notes = new Map<ByteString, Uint8Array | undefined>();
+  for (const name of dropped) notes.set(LIBRARY_PREFIX + name, undefined);
+  for (const library of added) notes.set(LIBRARY_PREFIX + library.name, noteOfLibrary(library));
+  if (notes.size === 0) {
+    call.reply(reply);
+    return;
+  }
+  call.node.setNotes(notes, (error) => {
+    if (error === undefined) call.reply(reply);
+    else call.fail(error);
+  });
+}
+
+function load(call: Call): void {
+  const { args } = call;
+  for (const option of args.slice(2, -1)) {
+    if (!isWord(option, 'REPLACE'))
+      refuse(ErrorReply.ofLine(`ERR Unknown option given: ${byteString(option)}`));
+  }
+  const { all } = librariesOf(call);
+  const library = readLibrary(call, args.at(-1)!, args.length > 3 ? new Map() : all);
+  const others = [...all.values()].filter(({ name }) => name !== library.name);
+  checkFunctions([library], others);
+  change(call, [library], [], bytesOf(library.name));
+}
+
+function drop(call: Call): void {
+  const name = call.text(2);
+  if (!librariesOf(call).all.has(name)) refuse(errorNoLibrary);
+  change(call, [], [name], OK);
+}
+
+function wrongArguments(word: string): ErrorReply {
+  return errorReply(`ERR unknown subcommand or wrong number of arguments for '${word}'. Try FUNCTION HELP.`);
+}
+
+function flush(call: Call): void {
+  const { args } = call;
+  if (args.length > 3) refuse(wrongArguments(call.text(1)));
+  if (args.length === 3 && !isWord(args[2]!, 'SYNC') && !isWord(args[2]!, 'ASYNC')) refuse(errorFlush);
+  change(call, [], librariesOf(call).all.keys(), OK);
+}
+
+function list(call: Call): void {
+  const { args } = call;
+  let pattern: ByteString | undefined;
+  let isWithCode = false;
+  for (let at = 2; at < args.length; at++) {
+    if (!isWithCode && isWord(args[at]!, 'WITHCODE')) isWithCode = true;
+    else if (pattern === undefined && isWord(args[at]!, 'LIBRARYNAME')) {
+      if (++at === args.length) refuse(errorNoPattern);
+      pattern = call.text(at);
+    } else refuse(ErrorReply.ofLine(`ERR Unknown argument ${call.text(at)}`));
+  }
+  const wanted = pattern?.toLowerCase();
+  const found = [...librariesOf(call).all.values()].filter(
+    ({ name }) => wanted === undefined || matchesGlob(wanted, name.toLowerCase()),
+  );
+  call.reply(found.map((library) => shown(library, isWithCode)));
+}
+
+function shown({ name, source, functions }: Library, isWithCode: boolean): RespValue {
+  const all = functions.map(
+    (each) =>
+      new MapReply([
+        ['name', bytesOf(each.name)],
+        ['description', each.description === undefined ? null : bytesOf(each.description)],
+        ['flags', new SetReply(each.flags.map((flag) => new SimpleString(flag)))],
+      ]),
+  );
+  const pairs: [RespValue, RespValue][] = [
+    ['library_name', bytesOf(name)],
+    ['engine', 'LUA'],
+    ['functions', all],
+  ];
+  if (isWithCode) pairs.push(['library_code', source]);
+  return new MapReply(pairs);
+}
+
+function restore(call: Call): void {
+  const { args } = call;
+  if (args.length > 4) refuse(wrongArguments(call.text(1)));
+  const policy = args.length === 4 ? call.text(3).toLowerCase() : 'append';
+  if (!['append', 'replace', 'flush'].includes(policy)) refuse(errorRestore);
+  const sources = sourcesOf(args[2]!);
+  if (typeof sources === 'string') refuse(dumpProblems[sources]);
+  const added = new Map<ByteString, Library>();
+  for (const source of sources) {
+    const library = readLibrary(call, source, added);
+    checkFunctions([library], added.values());
+    added.set(library.name, library);
+  }
+  const { all } = librariesOf(call);
+  if (policy === 'append') {
+    for (const name of added.keys())
+      if (all.has(name)) refuse(errorReply(`ERR Library ${name} already exists`));
+  }
+  if (policy !== 'flush') {
+    const others = [...all.values()].filter(({ name }) => !added.has(name));
+    checkFunctions([...added.values()], others);
+  }
+  change(call, [...added.values()], policy === 'flush' ? all.keys() : [], OK);
+}
+
+function stats(call: Call): void {
+  const { all } = librariesOf(call);
+  const functions = [...all.values()].reduce((sum, library) => sum + library.functions.length, 0);
+  const figures = new MapReply([
+    ['libraries_count', all.size],
+    ['functions_count', functions],
+  ]);
+  call.reply(
+    new MapReply([
+      // A function holds its node while it runs: when a node reads this, none runs there.
+      ['running_script', null],
+      ['engines', new MapReply([['LUA', figures]])],
+    ]),
+  );
+}
+
+export const FUNCTIONS_HANDLERS: HandlerTable = {
+  fcall: callFunction(true),
+  fcall_ro: callFunction(false),
+  'function|load': load,
+  'function|delete': drop,
+  'function|flush': flush,
+  'function|list': list,
+  'function|dump': (call) =>
+    call.reply(dumpOf([...librariesOf(call).all.values()].map(({ source }) => source))),
+  'function|restore': restore,
+  'function|stats': stats,
+  'function|kill': () => refuse(ERROR_NOT_BUSY),
+};

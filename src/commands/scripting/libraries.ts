@@ -1,0 +1,148 @@
+/**
+ * Libraries of functions: their form as a note that all nodes know (`NodeApi.notes`), and which function is in which.
+ *
+ * The node that takes a library runs it to learn what functions it registers. The others are told, and run it when one of
+ * these is called.
+ */
+
+import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../../base/bytes.ts';
+import { type LibraryFunction, SCRIPT_FLAGS, type Script, type ScriptEngine } from '../../ports/scripts.ts';
+import { splitInline } from '../../resp/inline.ts';
+import { ErrorReply } from '../../resp/value.ts';
+import { refuse } from '../core/arguments.ts';
+import { errorReply } from '../core/error-replies.ts';
+
+/** The notes that are libraries have names that begin so. */
+export const LIBRARY_PREFIX: ByteString = 'function ';
+
+export interface Library {
+  readonly name: ByteString;
+  /** All that was loaded. */
+  readonly source: Uint8Array;
+  readonly functions: readonly LibraryFunction[];
+}
+
+export function noteOfLibrary({ source, functions }: Library): Uint8Array {
+  const writer = new ByteWriter(source.length + 64 * functions.length);
+  writer.u16(functions.length);
+  for (const { name, description, flags } of functions) {
+    writer.blob(bytesOf(name));
+    writer.u8(description === undefined ? 0 : 1);
+    writer.blob(bytesOf(description ?? ''));
+    writer.u8(SCRIPT_FLAGS.reduce((sum, flag, at) => sum + (flags.includes(flag) ? 1 << at : 0), 0));
+  }
+  writer.blob(source);
+  return writer.take();
+}
+
+function libraryOfNote(name: ByteString, note: Uint8Array): Library {
+  const reader = new ByteReader(note);
+  const functions: LibraryFunction[] = [];
+  for (let left = reader.u16(); left > 0; left--) {
+    const own = byteString(reader.blob());
+    const isDescribed = reader.u8() === 1;
+    const description = byteString(reader.blob());
+    const bits = reader.u8();
+    const flags = SCRIPT_FLAGS.filter((_, at) => (bits & (1 << at)) !== 0);
+    functions.push({ name: own, description: isDescribed ? description : undefined, flags });
+  }
+  return { name, source: reader.blob(), functions };
+}
+
+/** A function that can be called. */
+export interface Callable {
+  readonly name: string;
+  readonly isWithoutWrites: boolean;
+  /** The library, from the end of its first line on: lines keep their numbers. */
+  readonly script: Script;
+}
+
+export interface Libraries {
+  /** By name. */
+  readonly all: ReadonlyMap<ByteString, Library>;
+  /** By their names in small letters. Where two nodes loaded a function at the same time the later one is called. */
+  readonly functions: ReadonlyMap<string, Callable>;
+}
+
+/** Reads the notes of a node once after each change. */
+export class LibraryBook {
+  readonly #engine: Pick<ScriptEngine<unknown>, 'sha1'>;
+  readonly #read: WeakMap<ReadonlyMap<ByteString, Uint8Array>, Libraries> = new WeakMap();
+
+  constructor(engine: Pick<ScriptEngine<unknown>, 'sha1'>) {
+    this.#engine = engine;
+  }
+
+  of(notes: ReadonlyMap<ByteString, Uint8Array>): Libraries {
+    let libraries = this.#read.get(notes);
+    if (libraries === undefined) {
+      libraries = this.#readAll(notes);
+      this.#read.set(notes, libraries);
+    }
+    return libraries;
+  }
+
+  #readAll(notes: ReadonlyMap<ByteString, Uint8Array>): Libraries {
+    const all = new Map<ByteString, Library>();
+    const functions = new Map<string, Callable>();
+    for (const [key, note] of notes) {
+      if (!key.startsWith(LIBRARY_PREFIX)) continue;
+      const library = libraryOfNote(key.slice(LIBRARY_PREFIX.length), note);
+      all.set(library.name, library);
+      const script = this.scriptOf(library.source);
+      for (const { name, flags } of library.functions) {
+        functions.set(name.toLowerCase(), { name, isWithoutWrites: flags.includes('no-writes'), script });
+      }
+    }
+    return { all, functions };
+  }
+
+  /** @param source with its first line, or from the end of that on */
+  scriptOf(source: Uint8Array): Script {
+    const body = source.subarray(source.indexOf(0x0a));
+    return { sha: this.#engine.sha1(body), source: body };
+  }
+}
+
+/** A function with its library in one argument, for who carries out a transaction: it may not know it yet. */
+export function packFunction({ name, isWithoutWrites, script }: Callable): Uint8Array {
+  const head = bytesOf(`${name}${isWithoutWrites ? ' no-writes' : ''}`);
+  const packed = new Uint8Array(head.length + script.source.length);
+  packed.set(head);
+  packed.set(script.source, head.length);
+  return packed;
+}
+
+/** Undefined for the name alone: nobody knew it. */
+export function unpackFunction(packed: Uint8Array, book: LibraryBook): Callable | undefined {
+  const end = packed.indexOf(0x0a);
+  if (end < 0) return undefined;
+  const [name = '', flag] = byteString(packed, 0, end).split(' ');
+  return { name, isWithoutWrites: flag !== undefined, script: book.scriptOf(packed) };
+}
+
+const wrongName =
+  'ERR Library names can only contain letters, numbers, or underscores(_) and must be at least one character long';
+
+/** The name in the first line of a library: `#!lua name=mine`. @throws CommandError */
+export function libraryNameOf(source: Uint8Array): ByteString {
+  if (source[0] !== 0x23 || source[1] !== 0x21) refuse(errorReply('ERR Missing library metadata'));
+  const end = source.indexOf(0x0a);
+  if (end < 0) refuse(errorReply('ERR Invalid library metadata'));
+  const words = splitInline(source, 0, end);
+  if (words === undefined) refuse(errorReply('ERR Invalid library metadata'));
+  const [first = '', ...options] = words.map((word) => byteString(word));
+  const engine = first.slice(2);
+  let name: string | undefined;
+  for (const option of options) {
+    if (!/^name=/i.test(option)) refuse(ErrorReply.ofLine(`ERR Invalid metadata value given: ${option}`));
+    if (name !== undefined) {
+      refuse(errorReply('ERR Invalid metadata value, name argument was given multiple times'));
+    }
+    name = option.slice(5);
+  }
+  if (name === undefined) refuse(errorReply('ERR Library name was not given'));
+  if (!/^\w+$/.test(name)) refuse(errorReply(wrongName));
+  if (engine.toLowerCase() !== 'lua') refuse(ErrorReply.ofLine(`ERR Engine '${engine}' not found`));
+  return name;
+}

@@ -1,0 +1,148 @@
+/** The command table: scripts, see `commands.ts`. */
+
+import type { CommandSpec, KeySpec } from '../core/command.ts';
+
+const keysCounted = (flags: string): KeySpec => ({ first: 0, last: 0, step: 0, countAt: 2, flags });
+const updated: KeySpec = keysCounted('RW access update');
+const read: KeySpec = keysCounted('RO access');
+const complexity = 'Depends on the script that is executed';
+const bySource = 'script numkeys:integer [key...] [arg...]';
+const byHash = 'sha1 numkeys:integer [key...] [arg...]';
+const flags = 'noscript stale skip_monitor no_mandatory_keys movablekeys';
+const differs =
+  'All keys of a script lie in one slot. A script that takes more than 50 ms (`limits.scriptTimeMs`) is ended, and stores nothing: see [scripts](scripts.md).';
+
+const common = { categories: 'slow scripting', group: 'scripting' };
+
+export const SCRIPTS_COMMANDS: readonly CommandSpec[] = [
+  {
+    ...common,
+    name: 'eval',
+    arity: -3,
+    flags,
+    keys: updated,
+    since: '2.6.0',
+    summary: 'Execute a Lua script server side',
+    complexity,
+    syntax: bySource,
+    order: 'update',
+    differs,
+  },
+  {
+    ...common,
+    name: 'evalsha',
+    arity: -3,
+    flags,
+    keys: updated,
+    since: '2.6.0',
+    summary: 'Execute a Lua script server side',
+    complexity,
+    syntax: byHash,
+    order: 'update',
+    differs: 'As `EVAL`.',
+  },
+  {
+    ...common,
+    name: 'eval_ro',
+    arity: -3,
+    flags: `readonly ${flags}`,
+    keys: read,
+    since: '7.0.0',
+    summary: 'Execute a read-only Lua script server side',
+    complexity,
+    syntax: bySource,
+    order: 'read',
+    differs: 'As `EVAL`.',
+  },
+  {
+    ...common,
+    name: 'evalsha_ro',
+    arity: -3,
+    flags: `readonly ${flags}`,
+    keys: read,
+    since: '7.0.0',
+    summary: 'Execute a read-only Lua script server side',
+    complexity,
+    syntax: byHash,
+    order: 'read',
+    differs: 'As `EVAL`.',
+  },
+  {
+    name: 'script',
+    arity: -2,
+    flags: '',
+    categories: 'slow',
+    group: 'scripting',
+    since: '2.6.0',
+    summary: 'A container for Lua scripts management commands',
+    complexity: 'Depends on subcommand',
+    syntax: '',
+    subcommands: [
+      {
+        ...common,
+        name: 'debug',
+        arity: 3,
+        flags: 'noscript',
+        since: '3.2.0',
+        summary: 'Set the debug mode for executed scripts',
+        complexity: 'O(1)',
+        syntax: '(mode=YES|SYNC|NO)',
+        differs: 'There is no debugger: `YES` and `SYNC` are refused.',
+      },
+      {
+        ...common,
+        name: 'exists',
+        arity: -3,
+        flags: 'noscript',
+        since: '2.6.0',
+        summary: 'Check existence of scripts in the script cache',
+        complexity: 'O(N) with N being the number of scripts to check',
+        syntax: 'sha1...',
+      },
+      {
+        ...common,
+        name: 'flush',
+        arity: -2,
+        flags: 'noscript',
+        since: '2.6.0',
+        summary: 'Remove all the scripts from the script cache',
+        complexity: 'O(N) with N being the number of scripts in cache',
+        syntax: '[flush-type=ASYNC|SYNC]',
+        order: 'barrier',
+      },
+      {
+        ...common,
+        name: 'help',
+        arity: 2,
+        flags: 'loading stale',
+        since: '5.0.0',
+        summary: 'Show helpful text about the different subcommands',
+        complexity: 'O(1)',
+        syntax: '',
+      },
+      {
+        ...common,
+        name: 'kill',
+        arity: 2,
+        flags: 'noscript allow_busy',
+        since: '2.6.0',
+        summary: 'Kill the script currently in execution',
+        complexity: 'O(1)',
+        syntax: '',
+        differs:
+          'Always `NOTBUSY`: a script ends by itself after `limits.scriptTimeMs`, before the node reads on.',
+      },
+      {
+        ...common,
+        name: 'load',
+        arity: 3,
+        flags: 'noscript stale',
+        since: '2.6.0',
+        summary: 'Load the specified Lua script into the script cache',
+        complexity: 'O(N) with N being the length in bytes of the script body',
+        syntax: 'script',
+        order: 'barrier',
+      },
+    ],
+  },
+];

@@ -1,0 +1,163 @@
+/**
+ * What a script may do with `redis.call`: commands on the keys of its slot, checked and refused in the words of Redis.
+ */
+
+import { type ByteString, byteString } from '../../base/bytes.ts';
+import { KeyUnknown } from '../../node/api/api.ts';
+import { TOPIC_CHANNEL, TOPIC_SHARD } from '../../node/api/pubsub.ts';
+import type { ScriptEngine, ScriptHost } from '../../ports/scripts.ts';
+import { type ErrorReply, OK, type RespValue } from '../../resp/value.ts';
+import { databasePrefix } from '../../ring/databases.ts';
+import { slotOf } from '../../ring/slots.ts';
+import { type Command, type CommandLookup, findSubcommand, type Handler } from '../core/command.ts';
+import { ERROR_DB_INDEX, errorReply } from '../core/error-replies.ts';
+import { databaseNamed, storedKeysOf } from '../core/key-specs.ts';
+import type { Published } from '../core/outbox.ts';
+import type { ScriptResult, ScriptRun } from './codec.ts';
+import { keylessHandlerOf } from './server-commands.ts';
+
+/** Checks and executes the commands of a script, for its user. */
+export interface ScriptCommands {
+  /** Executes a command on keys that passed all checks. */
+  perform(command: Command, args: readonly Uint8Array[], keys: readonly ByteString[]): RespValue;
+  /** The same for a command without keys, with the handler that it has in scripts. */
+  performKeyless(command: Command, args: readonly Uint8Array[], handler: Handler): RespValue;
+  /** Why the user may not run a command. The refusal goes into ACL LOG. */
+  refusalOf(args: readonly Uint8Array[]): ErrorReply | undefined;
+  /** Whether the user may run a command. Nothing is logged. */
+  permits(command: Command, args: readonly Uint8Array[]): boolean;
+}
+
+const errorUnknown = errorReply('ERR Unknown Redis command called from script');
+const errorArity = errorReply('ERR Wrong number of args calling Redis command from script');
+const errorNotAllowed = errorReply('ERR This Redis command is not allowed from script');
+const errorReadOnly = errorReply('ERR Write commands are not allowed from read-only scripts.');
+const errorSelect = errorReply('ERR a script is of one database: SELECT it before EVAL');
+export const ERROR_SCRIPT_SLOT: ErrorReply = errorReply(
+  'CROSSSLOT the keys of a script must lie in one slot; give them a common {tag}, as in {user7}:cart and {user7}:total',
+);
+
+/** A script calls so many commands at most to find out which keys it needs. */
+const callsWithoutKeysMax = 1000;
+
+class CommandHost implements ScriptHost<RespValue> {
+  readonly #table: CommandLookup;
+  readonly #database: number;
+  readonly #isReadOnly: boolean;
+  readonly #commands: ScriptCommands;
+  /** Set from when the script needed a key that is not there yet: the run is for finding out which others it needs. */
+  unknown: KeyUnknown | undefined = undefined;
+  #callsLeft = callsWithoutKeysMax;
+  #slot: number | undefined;
+  readonly published: Published[] = [];
+
+  constructor(table: CommandLookup, run: ScriptRun, commands: ScriptCommands) {
+    this.#table = table;
+    this.#database = run.database;
+    this.#isReadOnly = run.isReadOnly;
+    this.#commands = commands;
+    const [key] = run.keys;
+    this.#slot = key === undefined ? undefined : slotOf(databasePrefix(run.database) + key);
+  }
+
+  #find(args: readonly Uint8Array[]): Command | undefined {
+    const named = this.#table.find(args[0]!);
+    if (named?.subcommands === undefined || args.length < 2) return named;
+    return findSubcommand(named, args[1]!);
+  }
+
+  permits(args: readonly Uint8Array[]): boolean | undefined {
+    const command = this.#find(args);
+    return command === undefined ? undefined : this.#commands.permits(command, args);
+  }
+
+  call(args: readonly Uint8Array[]): RespValue {
+    const command = this.#find(args);
+    if (command === undefined) return errorUnknown;
+    const { spec, flags, fullName } = command;
+    const { arity, keys } = spec;
+    if (arity < 0 ? args.length < -arity : args.length !== arity) return errorArity;
+    if (flags.has('noscript')) return errorNotAllowed;
+    const refusal = this.#commands.refusalOf(args);
+    if (refusal !== undefined) return refusal;
+    if (this.#isReadOnly && flags.has('write')) return errorReadOnly;
+    if (fullName === 'select') return this.#select(args[1]!);
+    if (fullName === 'publish' || fullName === 'spublish') return this.#publish(fullName, args);
+    if (keys === undefined) return this.#callKeyless(command, args);
+    const stored = storedKeysOf(command, args, this.#database);
+    for (const key of stored) {
+      const slot = slotOf(key);
+      this.#slot ??= slot;
+      if (slot !== this.#slot) return ERROR_SCRIPT_SLOT;
+    }
+    return this.#carryOut(command, args, stored);
+  }
+
+  #callKeyless(command: Command, args: readonly Uint8Array[]): RespValue {
+    const handler = keylessHandlerOf(command);
+    if (handler === undefined) return refusalOf(command);
+    this.#countCall();
+    return this.#commands.performKeyless(command, args, handler);
+  }
+
+  #countCall(): void {
+    if (this.unknown !== undefined && --this.#callsLeft < 0) throw this.unknown;
+  }
+
+  #carryOut(command: Command, args: readonly Uint8Array[], keys: readonly ByteString[]): RespValue {
+    this.#countCall();
+    try {
+      return this.#commands.perform(command, args, keys);
+    } catch (error) {
+      if (!(error instanceof KeyUnknown)) throw error;
+      this.unknown = error;
+      return null;
+    }
+  }
+
+  /** How many it reaches nobody knows yet. */
+  #publish(name: string, [, channel, message]: readonly Uint8Array[]): RespValue {
+    if (this.#isReadOnly) return errorReadOnly;
+    const kind = name === 'publish' ? TOPIC_CHANNEL : TOPIC_SHARD;
+    this.published.push({ kind, channel: byteString(channel!), message: message! });
+    return 0;
+  }
+
+  /** Another database lies in another slot. */
+  #select(index: Uint8Array): RespValue {
+    const database = databaseNamed(index);
+    if (database === undefined) return ERROR_DB_INDEX;
+    return database === this.#database ? OK : errorSelect;
+  }
+}
+
+function refusalOf({ fullName, takesPolicy }: Command): ErrorReply {
+  const name = fullName.toUpperCase().replace('|', ' ');
+  if (!takesPolicy)
+    return errorReply(`ERR ${name} is not allowed from script; send it as a command of its own`);
+  return errorReply(
+    `ERR ${name} is not allowed from script: it concerns all keys, and a script those of one slot`,
+  );
+}
+
+/**
+ * Runs a script, with its commands executed by `commands`.
+ * @throws KeyUnknown where a command was on a key of which nothing was heard yet, and found nothing
+ */
+export function runScript(
+  engine: ScriptEngine<RespValue>,
+  table: CommandLookup,
+  run: ScriptRun,
+  commands: ScriptCommands,
+): ScriptResult {
+  const { script, keys, args, seed, name } = run;
+  const host = new CommandHost(table, run, commands);
+  let reply: RespValue;
+  try {
+    reply = engine.run(script, keys, args, seed, host, name === '' ? undefined : name);
+  } catch (error) {
+    throw host.unknown ?? error;
+  }
+  if (host.unknown !== undefined) throw host.unknown;
+  return { reply, published: host.published };
+}

@@ -1,0 +1,58 @@
+/**
+ * The first line of a script, where it begins with `#!`: which language, and what the script may do.
+ *
+ * ```
+ * #!lua flags=no-writes
+ * ```
+ */
+
+import { byteString } from '../../base/bytes.ts';
+import { SCRIPT_FLAGS } from '../../ports/scripts.ts';
+import { splitInline } from '../../resp/inline.ts';
+import { ErrorReply } from '../../resp/value.ts';
+import { refuse } from '../core/arguments.ts';
+import { errorReply } from '../core/error-replies.ts';
+
+export interface Shebang {
+  /** The source from the end of that line on: lines keep their numbers. */
+  readonly body: Uint8Array;
+  /** Words of the line but the first, `name=value`. */
+  readonly options: readonly string[];
+}
+
+const engine = '#!lua';
+
+/** Reads that line; undefined where there is none. @throws CommandError */
+export function shebangOf(source: Uint8Array): Shebang | undefined {
+  if (source[0] !== 0x23 || source[1] !== 0x21) return undefined;
+  const end = source.indexOf(0x0a);
+  if (end < 0) refuse(errorReply('ERR Invalid script shebang'));
+  const words = splitInline(source, 0, end);
+  if (words === undefined) refuse(errorReply('ERR Invalid engine in script shebang'));
+  const [name, ...options] = words.map((word) => byteString(word));
+  if (name !== engine) refuse(ErrorReply.ofLine(`ERR Unexpected engine in script shebang: ${name}`));
+  return { body: source.subarray(end), options };
+}
+
+/** Whether `flags=…` of a script says that it writes nothing. @throws CommandError for a flag that is not known */
+export function isWithoutWrites(flags: readonly string[]): boolean {
+  for (const flag of flags) {
+    if (!SCRIPT_FLAGS.includes(flag))
+      refuse(ErrorReply.ofLine(`ERR Unexpected flag in script shebang: ${flag}`));
+  }
+  return flags.includes('no-writes');
+}
+
+/** A script of EVAL: what is to be run, and whether it may write. @throws CommandError */
+export function readScript(source: Uint8Array): { readonly body: Uint8Array; readonly isReadOnly: boolean } {
+  const shebang = shebangOf(source);
+  if (shebang === undefined) return { body: source, isReadOnly: false };
+  const { body, options } = shebang;
+  let isReadOnly = false;
+  for (const option of options) {
+    if (!option.startsWith('flags=')) refuse(ErrorReply.ofLine(`ERR Unknown lua shebang option: ${option}`));
+    const flags = option.slice(6).split(',');
+    if (isWithoutWrites(flags.filter((flag) => flag !== ''))) isReadOnly = true;
+  }
+  return { body, isReadOnly };
+}

@@ -1,0 +1,296 @@
+/**
+ * COMMAND: the table, told to clients. Cluster clients find the keys of a command by it, redis-cli makes
+ * its hints from COMMAND DOCS.
+ */
+
+import { byteString, bytesOf } from '../../base/bytes.ts';
+import { matchesGlob, PATTERN_CHARS_MAX } from '../../base/glob.ts';
+import { memoized } from '../../base/memoized.ts';
+import { keepEncoded } from '../../resp/encoder.ts';
+import { MapReply, NULL_ARRAY, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
+import { isWord, refuse, syntaxError } from '../core/arguments.ts';
+import {
+  type Call,
+  type Command,
+  type CommandLookup,
+  type CommandSpec,
+  findSubcommand,
+  type HandlerTable,
+  type KeySpec,
+} from '../core/command.ts';
+import { errorReply } from '../core/error-replies.ts';
+import { keysOf } from '../core/key-specs.ts';
+import { commandAtOf } from '../core/policy-prefix.ts';
+import { type Argument, parseSyntax } from '../core/syntax.ts';
+
+const errorNoCommand = errorReply('ERR Invalid command specified');
+const errorNoKeys = errorReply('ERR The command has no key arguments');
+const errorArguments = errorReply('ERR Invalid number of arguments specified for command');
+
+function words(text: string): string[] {
+  return text.split(' ').filter((word) => word !== '');
+}
+
+function statuses(names: readonly string[]): SimpleString[] {
+  return names.map((name) => new SimpleString(name));
+}
+
+/** The ten fields of COMMAND INFO. */
+function infoOf(command: Command): RespValue {
+  const { spec } = command;
+  const { keys } = spec;
+  return [
+    command.fullName,
+    spec.arity,
+    new SetReply(statuses(words(spec.flags))),
+    keys?.first ?? 0,
+    keys?.last ?? 0,
+    keys?.step ?? 0,
+    new SetReply(statuses(words(spec.categories).map((category) => `@${category}`))),
+    new SetReply(words(spec.tips ?? '').map(bytesOf)),
+    new SetReply(keySpecOf(spec, command.flags)),
+    new SetReply([...(command.subcommands?.values() ?? [])].map(infoOf)),
+  ];
+}
+
+const unknown = new MapReply([
+  ['type', 'unknown'],
+  ['spec', new MapReply([])],
+]);
+
+/** Keys that only COMMAND GETKEYS tells. */
+function unknownKeySpec(flags: string, notes: string): RespValue {
+  return new MapReply([
+    ['notes', notes],
+    ['flags', new SetReply(statuses(words(flags)))],
+    ['begin_search', unknown],
+    ['find_keys', unknown],
+  ]);
+}
+
+/** DURE.WITH: the keys are those of the command that stands in it. */
+const ofOther = 'RW access update variable_flags incomplete';
+
+function keySpecOf({ keys }: CommandSpec, flags: ReadonlySet<string>): RespValue[] {
+  if (keys !== undefined) return keySpecsOf(keys);
+  return flags.has('movablekeys') ? [unknownKeySpec(ofOther, 'the keys of the command after DO')] : [];
+}
+
+/** Keys that follow the argument that says how many they are (EVAL). */
+const keysCounted = new MapReply([
+  ['type', 'keynum'],
+  [
+    'spec',
+    new MapReply([
+      ['keynumidx', 0],
+      ['firstkey', 1],
+      ['keystep', 1],
+    ]),
+  ],
+]);
+
+function keysInRange(last: number, step: number): MapReply {
+  const spec = new MapReply([
+    ['lastkey', last],
+    ['keystep', step],
+    ['limit', 0],
+  ]);
+  return new MapReply([
+    ['type', 'range'],
+    ['spec', spec],
+  ]);
+}
+
+/** The first half of what stands behind a word (XREAD). */
+function halfSpecOf(flags: string, { word, from }: NonNullable<KeySpec['halfAfter']>): RespValue {
+  const search = new MapReply([
+    ['type', 'keyword'],
+    [
+      'spec',
+      new MapReply([
+        ['keyword', word],
+        ['startfrom', from],
+      ]),
+    ],
+  ]);
+  const range = new MapReply([
+    ['type', 'range'],
+    [
+      'spec',
+      new MapReply([
+        ['lastkey', -1],
+        ['keystep', 1],
+        ['limit', 2],
+      ]),
+    ],
+  ]);
+  return new MapReply([
+    ['flags', new SetReply(statuses(words(flags)))],
+    ['begin_search', search],
+    ['find_keys', range],
+  ]);
+}
+
+/**
+ * One key spec, or several where keys are used in different ways (RENAME). The last of them is of all keys that are left, and
+ * of those that are counted.
+ */
+function keySpecsOf(keys: KeySpec): RespValue[] {
+  const { first, last, step, countAt, after, halfAfter } = keys;
+  if (halfAfter !== undefined) return [halfSpecOf(keys.flags, halfAfter)];
+  const uses = keys.flags.split('; ');
+  return uses.map((flags, index) => {
+    if (keys.isVague === true && index > 0)
+      return unknownKeySpec(flags, 'named by patterns, or behind STORE');
+    const isLast = index === uses.length - 1;
+    const isCounted = countAt !== undefined && isLast;
+    const word = after?.words[index - 1];
+    const begin =
+      word === undefined
+        ? new MapReply([['index', isCounted ? countAt : first + index]])
+        : new MapReply([
+            ['keyword', word],
+            ['startfrom', after!.from],
+          ]);
+    const lastKey = last < 0 && isLast ? last : uses.length > 1 ? 0 : last - first;
+    return new MapReply([
+      ['flags', new SetReply(statuses(words(flags)))],
+      [
+        'begin_search',
+        new MapReply([
+          ['type', word === undefined ? 'index' : 'keyword'],
+          ['spec', begin],
+        ]),
+      ],
+      ['find_keys', isCounted ? keysCounted : keysInRange(lastKey, step)],
+    ]);
+  });
+}
+
+function docsOf(command: Command): MapReply {
+  const { spec } = command;
+  const pairs: [RespValue, RespValue][] = [
+    ['summary', spec.summary],
+    ['since', spec.since],
+    ['group', spec.group],
+    ['complexity', spec.complexity],
+  ];
+  const args = parseSyntax(spec.syntax);
+  if (args.length > 0) pairs.push(['arguments', args.map(argumentDocs)]);
+  const subcommands = [...(command.subcommands?.values() ?? [])];
+  if (subcommands.length > 0) {
+    const docs = subcommands.map((sub): [RespValue, RespValue] => [sub.fullName, docsOf(sub)]);
+    pairs.push(['subcommands', new MapReply(docs)]);
+  }
+  return new MapReply(pairs);
+}
+
+function argumentDocs(argument: Argument): MapReply {
+  const pairs: [RespValue, RespValue][] = [
+    ['name', argument.name],
+    ['type', argument.type],
+  ];
+  if (argument.type === 'key') pairs.push(['key_spec_index', 0]);
+  if (argument.token !== undefined) pairs.push(['token', argument.token]);
+  const flags: string[] = [];
+  if (argument.optional) flags.push('optional');
+  if (argument.multiple) flags.push('multiple');
+  if (argument.multipleToken === true) flags.push('multiple_token');
+  if (flags.length > 0) pairs.push(['flags', new SetReply(statuses(flags))]);
+  if (argument.arguments.length > 0) pairs.push(['arguments', argument.arguments.map(argumentDocs)]);
+  return new MapReply(pairs);
+}
+
+/** The commands named by the arguments; all without them. Undefined for a name that is unknown. */
+function named(call: Call): readonly (Command | undefined)[] {
+  const names = call.args.slice(2);
+  const { table } = call.context;
+  return names.length === 0 ? table.commands : names.map((name) => table.findFull(byteString(name)));
+}
+
+/** A command may be named a million times. */
+const keptDocsOf = memoized(docsOf);
+const keptInfoOf = memoized(infoOf);
+
+function docs(call: Call): void {
+  const known = named(call).filter((command) => command !== undefined);
+  call.reply(
+    new MapReply(known.map((command): [RespValue, RespValue] => [command.fullName, keptDocsOf(command)])),
+  );
+}
+
+function list(call: Call): void {
+  const { args } = call;
+  let commands = call.context.table.all;
+  if (args.length === 5 && isWord(args[2]!, 'FILTERBY')) {
+    const text = byteString(args[4]!).toLowerCase();
+    if (isWord(args[3]!, 'MODULE')) commands = [];
+    else if (isWord(args[3]!, 'ACLCAT')) {
+      commands = commands.filter(({ spec }) => words(spec.categories).includes(text));
+    } else if (isWord(args[3]!, 'PATTERN')) {
+      const pattern = text.slice(0, PATTERN_CHARS_MAX);
+      commands = commands.filter(({ fullName }) => matchesGlob(pattern, fullName));
+    } else syntaxError();
+  } else if (args.length === 2) {
+    commands = call.context.table.commands;
+  } else syntaxError();
+  call.reply(commands.map((command) => command.fullName));
+}
+
+/** The command that stands behind COMMAND GETKEYS, and its own arguments. */
+function givenIn(call: Call): { readonly command: Command; readonly args: readonly Uint8Array[] } {
+  let args = call.args.slice(2);
+  let command = call.context.table.find(args[0]!);
+  if (command?.flags.has('movablekeys') === true && command.spec.keys === undefined) {
+    const at = commandAtOf(args);
+    if (at === undefined) refuse(errorArguments);
+    args = args.slice(at);
+    command = call.context.table.find(args[0]!);
+    // A prefix before a prefix is no command.
+    if (command?.flags.has('movablekeys') === true && command.spec.keys === undefined) refuse(errorNoCommand);
+  }
+  if (command?.subcommands !== undefined && args.length > 1) command = findSubcommand(command, args[1]!);
+  if (command === undefined) refuse(errorNoCommand);
+  if (command.spec.keys === undefined) refuse(errorNoKeys);
+  const { arity } = command.spec;
+  if (arity < 0 ? args.length < -arity : args.length !== arity) refuse(errorArguments);
+  return { command, args };
+}
+
+function getkeys(call: Call): void {
+  const { command, args } = givenIn(call);
+  call.reply(keysOf(command, args).map(bytesOf));
+}
+
+/** Of several uses the first is that of the first key, the last that of the others. */
+function getkeysandflags(call: Call): void {
+  const { command, args } = givenIn(call);
+  const uses = command.spec.keys!.flags.split('; ');
+  call.reply(
+    keysOf(command, args).map((key, at) => [
+      bytesOf(key),
+      new SetReply(statuses(words(at === 0 ? uses[0]! : uses.at(-1)!))),
+    ]),
+  );
+}
+
+/** COMMAND, which some cluster clients send with each connection. */
+const allOf: WeakMap<CommandLookup, readonly RespValue[]> = new WeakMap();
+
+function all(call: Call): void {
+  const { table } = call.context;
+  const known = allOf.get(table) ?? keepEncoded(table.commands.map(infoOf));
+  allOf.set(table, known);
+  call.reply(known);
+}
+
+export const COMMAND_HANDLERS: HandlerTable = {
+  command: all,
+  'command|count': (call) => call.reply(call.context.table.commands.length),
+  'command|info': (call) =>
+    call.reply(named(call).map((command) => (command === undefined ? NULL_ARRAY : keptInfoOf(command)))),
+  'command|docs': docs,
+  'command|list': list,
+  'command|getkeys': getkeys,
+  'command|getkeysandflags': getkeysandflags,
+};

@@ -1,0 +1,91 @@
+/**
+ * What tools and libraries ask of a server to find out how it is, and what they may do there: MODULE, MEMORY, DEBUG. What it
+ * was slow at is in `src/commands/monitoring/commands.ts`.
+ */
+
+import { byteString } from '../../base/bytes.ts';
+import { MapReply, OK, type RespValue, SimpleString, VerbatimReply } from '../../resp/value.ts';
+import { databasePrefix } from '../../ring/databases.ts';
+import { isWord, refuse } from '../core/arguments.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+import { encodingOf } from '../core/encodings.ts';
+import { ERROR_NO_KEY, errorReply } from '../core/error-replies.ts';
+import { refusalOfKey } from '../core/key-specs.ts';
+import { readContent } from '../core/node-requests.ts';
+import { REDIS_VERSION } from '../core/versions.ts';
+import { dumpOf } from '../dump/commands.ts';
+
+const errorDebug = errorReply(
+  'ERR DEBUG command not allowed. Only DEBUG OBJECT is, which tells how a key is kept',
+);
+const errorForeignKey = errorReply('NOPERM No permissions to access a key');
+const mebibyte = 1024 * 1024;
+
+function memoryStatistics({ context }: Call): RespValue {
+  const figures = context.facts.figures();
+  const { memoryResidentBytes: resident, memoryResidentPeakBytes: peak } = figures;
+  return new MapReply([
+    ['peak.allocated', peak],
+    ['total.allocated', resident],
+    ['peak.percentage', String((100 * resident) / peak)],
+    ['allocator.allocated', figures.memoryHeapUsedBytes],
+    ['allocator.active', figures.memoryHeapTotalBytes],
+    ['allocator.resident', resident],
+  ]);
+}
+
+function memoryInWords({ context }: Call): RespValue {
+  const figures = context.facts.figures();
+  const inMebibytes = (bytes: number): string => `${Math.round(bytes / mebibyte)} MiB`;
+  const { storageEngine: engine, storageMemoryBytesMax: most } = figures;
+  return new VerbatimReply(
+    [
+      `The process has ${inMebibytes(figures.memoryResidentBytes)} of ${inMebibytes(figures.memorySystemBytes)} that the machine has, and had ${inMebibytes(figures.memoryResidentPeakBytes)} at most.`,
+      `${inMebibytes(figures.memoryHeapUsedBytes)} of them are JavaScript objects.`,
+      `The storage engine is '${engine}'${most > 0 ? `, which may hold ${inMebibytes(most)}` : ''}.\n`,
+    ].join(' '),
+  );
+}
+
+/** The length is that of what DUMP gives, without its form and footer. */
+function debug(call: Call): void {
+  const { args, session } = call;
+  if (args.length !== 3 || !isWord(args[1]!, 'OBJECT')) refuse(errorDebug);
+  const name = byteString(args[2]!);
+  const refusal = refusalOfKey(name);
+  if (refusal !== undefined) refuse(refusal);
+  if (!session.account.showsKey(name)) refuse(errorForeignKey);
+  const key = databasePrefix(session.database) + name;
+  readContent(
+    call,
+    (content) => {
+      if (content === undefined) {
+        call.reply(ERROR_NO_KEY);
+        return;
+      }
+      const length = dumpOf(content).length - 11;
+      const kept = `refcount:1 encoding:${encodingOf(content)} serializedlength:${length}`;
+      call.reply(new SimpleString(`Value at:0x0 ${kept} lru:0 lru_seconds_idle:0`));
+    },
+    key,
+  );
+}
+
+function answering(answer: (call: Call) => RespValue): (call: Call) => void {
+  return (call) => call.reply(answer(call));
+}
+
+export const DIAGNOSTICS_HANDLERS: HandlerTable = {
+  'module|list': answering(() => []),
+  'memory|doctor': answering(memoryInWords),
+  'memory|malloc-stats': answering(
+    () => new VerbatimReply('Stats not supported for the current allocator\n'),
+  ),
+  'memory|purge': answering(() => OK),
+  'memory|stats': answering(memoryStatistics),
+  debug,
+  lolwut: answering(
+    ({ context }) =>
+      new VerbatimReply(`Redis ver. ${REDIS_VERSION}, as Dure ${context.facts.version} knows it\n`),
+  ),
+};

@@ -1,0 +1,343 @@
+/**
+ * INFO: the state of this node in the form every Redis tool reads, `name:value` in sections.
+ *
+ * Every figure is measured or counted; what Dure does not have is left out rather than invented. Fields of
+ * Redis have Redis' meaning; where Dure has something else it has its own name, `dure_…`.
+ */
+
+import { byteString } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { NodeFigures } from '../../node/api/api.ts';
+import type { NodeStatus } from '../../node/api/status.ts';
+import { VerbatimReply } from '../../resp/value.ts';
+import { noteInfo } from '../cluster/glide.ts';
+import type { Call, CommandContext, HandlerTable } from '../core/command.ts';
+import type { ServerFigures } from '../core/server-context.ts';
+import { REDIS_VERSION } from '../core/versions.ts';
+import { type Keyspace, keyspaceFields } from './info-keyspace.ts';
+import {
+  type Field,
+  hintsFields,
+  horizonFields,
+  membershipFields,
+  repairFields,
+  replicationFields,
+  siblingsFields,
+} from './info-status.ts';
+import type { KeyFigures } from './key-sample.ts';
+
+/** What several sections show: found out once a call, by the first that asks for it. Clients that connect again all send INFO. */
+class Figures {
+  readonly #context: CommandContext;
+  #server: ServerFigures | undefined = undefined;
+  #node: NodeFigures | undefined = undefined;
+  #status: NodeStatus | undefined = undefined;
+
+  constructor(context: CommandContext) {
+    this.#context = context;
+  }
+
+  get server(): ServerFigures {
+    this.#server ??= this.#context.facts.figures();
+    return this.#server;
+  }
+
+  get node(): NodeFigures {
+    this.#node ??= this.#context.node.figures();
+    return this.#node;
+  }
+
+  get status(): NodeStatus {
+    this.#status ??= this.#context.node.status();
+    return this.#status;
+  }
+}
+
+type SectionMaker = (context: CommandContext, figures: Figures) => readonly Field[];
+
+function server({ node, facts }: CommandContext, { server: figures }: Figures): readonly Field[] {
+  const uptime = Math.max(0, Math.floor((node.wall() - figures.startedAt) / 1000));
+  return [
+    ['redis_version', REDIS_VERSION],
+    ['redis_mode', 'cluster'],
+    ['dure_version', facts.version],
+    ['dure_runtime', figures.runtime],
+    ['os', figures.platform],
+    ['arch_bits', 64],
+    ['process_id', figures.processId],
+    ['run_id', facts.runId],
+    ['tcp_port', figures.tcpPort],
+    ['server_time_usec', `${node.wall()}000`],
+    ['uptime_in_seconds', uptime],
+    ['uptime_in_days', Math.floor(uptime / 86_400)],
+    ['executable', figures.executable],
+    ['config_file', figures.configFile],
+  ];
+}
+
+function clients({ node, facts }: CommandContext, { server: figures }: Figures): readonly Field[] {
+  let connected = 0;
+  let blocked = 0;
+  let inputMax = 0;
+  let outputMax = 0;
+  for (const session of facts.sessions()) {
+    connected++;
+    if (session.blocked) blocked++;
+    inputMax = Math.max(inputMax, session.link.inputBytesQueued);
+    outputMax = Math.max(outputMax, session.link.outputBytesQueued);
+  }
+  return [
+    ['connected_clients', connected],
+    ['maxclients', figures.clientsMax],
+    ['blocked_clients', blocked],
+    ['tracking_clients', node.tracking.figures.clients],
+    ['client_recent_max_input_buffer', inputMax],
+    ['client_recent_max_output_buffer', outputMax],
+  ];
+}
+
+function memory(_: CommandContext, { server: figures, node: { storage } }: Figures): readonly Field[] {
+  return [
+    ['used_memory', figures.memoryHeapUsedBytes],
+    ['used_memory_human', human(figures.memoryHeapUsedBytes)],
+    ['used_memory_rss', figures.memoryResidentBytes],
+    ['used_memory_rss_human', human(figures.memoryResidentBytes)],
+    ['used_memory_dataset', storage.bytesMemory],
+    ['total_system_memory', figures.memorySystemBytes],
+    ['total_system_memory_human', human(figures.memorySystemBytes)],
+    ['maxmemory', figures.storageMemoryBytesMax],
+    ['maxmemory_human', human(figures.storageMemoryBytesMax)],
+    ['maxmemory_policy', figures.storageEviction],
+    ['dure_memory_heap_total', figures.memoryHeapTotalBytes],
+    ['dure_memory_rss_peak', figures.memoryResidentPeakBytes],
+  ];
+}
+
+function persistence(_: CommandContext, { server: figures, node: { storage } }: Figures): readonly Field[] {
+  return [
+    ['loading', 0],
+    ['async_loading', 0],
+    ['aof_enabled', figures.storageDurable ? 1 : 0],
+    ['dure_storage_engine', figures.storageEngine],
+    ['dure_storage_durability', figures.storageDurability],
+    ['dure_storage_disk_bytes', storage.bytesDisk],
+    ['dure_storage_commits', storage.commits],
+    ['dure_storage_syncs', storage.syncs],
+  ];
+}
+
+function stats({ node, statistics, scripts }: CommandContext, own: Figures): readonly Field[] {
+  const { counts: denied } = scripts.denials;
+  const figures = own.server;
+  const tracking = node.tracking.figures;
+  return [
+    ['total_connections_received', figures.connectionsReceived],
+    ['total_commands_processed', statistics.commandsProcessed],
+    ['instantaneous_ops_per_sec', statistics.operationsPerSecond],
+    ['instantaneous_input_kbps', (statistics.inputPerSecond / 1024).toFixed(2)],
+    ['instantaneous_output_kbps', (statistics.outputPerSecond / 1024).toFixed(2)],
+    ['total_net_input_bytes', figures.inputBytes],
+    ['total_net_output_bytes', figures.outputBytes],
+    ['rejected_connections', figures.connectionsRejected],
+    ['evicted_keys', own.node.storage.evictions],
+    ['keyspace_hits', statistics.keyspaceHits],
+    ['keyspace_misses', statistics.keyspaceMisses],
+    ['acl_access_denied_auth', denied.auth],
+    ['acl_access_denied_cmd', denied.command],
+    ['acl_access_denied_key', denied.key],
+    ['acl_access_denied_channel', denied.channel],
+    ['pubsub_channels', node.pubsub.figures.channels],
+    ['pubsub_patterns', node.pubsub.figures.patterns],
+    ['pubsubshard_channels', node.pubsub.figures.shardChannels],
+    ['tracking_total_keys', tracking.keys],
+    ['tracking_total_items', tracking.items],
+    ['tracking_total_prefixes', tracking.prefixes],
+    ['total_error_replies', statistics.errorReplies],
+  ];
+}
+
+function cpu(_: CommandContext, { server: figures }: Figures): readonly Field[] {
+  return [
+    ['used_cpu_sys', figures.cpuSystemSeconds.toFixed(6)],
+    ['used_cpu_user', figures.cpuUserSeconds.toFixed(6)],
+  ];
+}
+
+function cluster(): readonly Field[] {
+  return [['cluster_enabled', 1]];
+}
+
+function dure({ node }: CommandContext, { node: figures }: Figures): readonly Field[] {
+  const members = node.members();
+  const counters = Object.entries(figures).filter(
+    (entry): entry is [string, number] => typeof entry[1] === 'number',
+  );
+  return [
+    ['dure_node', node.id],
+    ['dure_cluster', node.clusterName],
+    ['dure_topology_epoch', node.topology.epoch],
+    ['dure_members', members.length],
+    ['dure_members_live', members.filter((member) => member.live).length],
+    ['dure_pair_bytes_max', node.pairBytesMax],
+    ...counters.map(([name, value]): Field => [fieldNameOf(name), value]),
+  ];
+}
+
+function dureMembers({ node }: CommandContext): readonly Field[] {
+  return node
+    .members()
+    .map((member, index) => [
+      `dure_member${index}`,
+      [
+        `id=${member.id}`,
+        `host=${member.host}`,
+        `resp_port=${member.respPort}`,
+        `zone=${member.zone}`,
+        `weight=${member.weight}`,
+        `live=${member.live ? 1 : 0}`,
+        `silence_ms=${Math.round(member.silenceMs)}`,
+        `reply_p95_ms=${member.replyP95Ms.toFixed(3)}`,
+      ].join(','),
+    ]);
+}
+
+function commandstats({ table, statistics }: CommandContext): readonly Field[] {
+  const fields: Field[] = [];
+  for (const { fullName, index } of table.all) {
+    const calls = statistics.calls[index]!;
+    const rejected = statistics.rejected[index]!;
+    if (calls === 0 && rejected === 0) continue;
+    const mean = statistics.meanMilliseconds(index) * 1000;
+    const microseconds = Math.round(mean * calls);
+    const each = mean.toFixed(2);
+    const failed = statistics.failed[index]!;
+    fields.push([
+      `cmdstat_${fullName}`,
+      `calls=${calls},usec=${microseconds},usec_per_call=${each},rejected_calls=${rejected},failed_calls=${failed}`,
+    ]);
+  }
+  return fields;
+}
+
+function latencystats({ table, statistics }: CommandContext): readonly Field[] {
+  return table.all.flatMap(({ fullName, index }): readonly Field[] => {
+    const latencies = statistics.latenciesOf(index);
+    if (latencies === undefined) return [];
+    const shown = [50, 99, 99.9].map((each) => `p${each}=${latencies.percentile(each / 100).toFixed(3)}`);
+    return [[`latency_percentiles_usec_${fullName}`, shown.join(',')]];
+  });
+}
+
+function errorstats({ statistics }: CommandContext): readonly Field[] {
+  return [...statistics.errorsByCode].map(([code, count]) => [`errorstat_${code}`, `count=${count}`]);
+}
+
+interface Section {
+  readonly title: string;
+  readonly make: SectionMaker;
+  /** Shown by INFO without arguments. */
+  readonly usual: boolean;
+}
+
+const sections: ReadonlyMap<string, Section> = new Map<string, Section>([
+  ['server', { title: 'Server', make: server, usual: true }],
+  ['clients', { title: 'Clients', make: clients, usual: true }],
+  ['memory', { title: 'Memory', make: memory, usual: true }],
+  ['persistence', { title: 'Persistence', make: persistence, usual: true }],
+  ['stats', { title: 'Stats', make: stats, usual: true }],
+  [
+    'replication',
+    { title: 'Replication', make: (context, { status }) => replicationFields(context, status), usual: true },
+  ],
+  ['cpu', { title: 'CPU', make: cpu, usual: true }],
+  ['commandstats', { title: 'Commandstats', make: commandstats, usual: false }],
+  ['latencystats', { title: 'Latencystats', make: latencystats, usual: false }],
+  ['errorstats', { title: 'Errorstats', make: errorstats, usual: true }],
+  ['cluster', { title: 'Cluster', make: cluster, usual: true }],
+  ['membership', { title: 'Membership', make: (_, { status }) => membershipFields(status), usual: true }],
+  ['hints', { title: 'Hints', make: (_, { status }) => hintsFields(status), usual: true }],
+  ['repair', { title: 'Repair', make: (_, { status }) => repairFields(status), usual: true }],
+  ['horizon', { title: 'Horizon', make: (_, { status }) => horizonFields(status), usual: true }],
+  ['siblings', { title: 'Siblings', make: (_, { status }) => siblingsFields(status), usual: true }],
+  ['dure', { title: 'Dure', make: dure, usual: true }],
+  ['dure_members', { title: 'Dure members', make: dureMembers, usual: true }],
+]);
+
+function info(call: Call): void {
+  noteInfo(call);
+  const asked = new Set(call.args.slice(1).map((arg) => byteString(arg).toLowerCase()));
+  const isUsual = asked.size === 0 || asked.has('default');
+  const isAll = asked.has('all') || asked.has('everything');
+  const parts: string[] = [];
+  const figures = new Figures(call.context);
+  for (const [name, { title, make, usual }] of sections) {
+    if (isAll || (usual && isUsual) || asked.has(name))
+      parts.push(sectionText(title, make(call.context, figures)));
+  }
+  const reply = (keyspace?: Keyspace): void => {
+    if (keyspace !== undefined) parts.push(sectionText('Keyspace', keyspaceFields(keyspace)));
+    call.reply(new VerbatimReply(parts.join('\r\n')));
+  };
+  // Counting keys takes a round trip, for which a script cannot wait.
+  if (call.context.outbox !== undefined) reply();
+  else if (asked.has('keyspace') || isAll || isUsual) findKeyspace(call, asked.has('keyspace'), reply);
+  else reply();
+}
+
+/** Who asks for it by name waits for it; who asks for everything, as monitors and clients that connect do, must not hold up others. */
+function findKeyspace(call: Call, isNamed: boolean, reply: (keyspace?: Keyspace) => void): void {
+  const { context } = call;
+  const { keyCount, otherDatabases, lastLook } = context.statistics;
+  // Programs in database 0 may rely on an exact count of few keys.
+  const kept = isNamed || call.session.database === 0 ? undefined : lastLook.slow;
+  if (kept !== undefined) {
+    reply(kept);
+    if (!lastLook.isDue(context.node.monotonic())) return;
+  }
+  const looked = lastLook.begin(context);
+  const end = (keyspace?: Keyspace): void => {
+    looked(keyspace);
+    if (kept === undefined) reply(keyspace);
+  };
+  const counted = (keys: KeyFigures | CodedError | undefined): void => {
+    if (keys instanceof CodedError) {
+      looked();
+      call.fail(keys);
+    } else if (keys === undefined) end();
+    else otherDatabases.ask(context, (others) => end(new Map([[0, keys], ...others])));
+  };
+  if (isNamed) keyCount.figures(context, call.requestOptions, counted);
+  else keyCount.estimate(context, counted);
+}
+
+function sectionText(title: string, fields: readonly Field[]): string {
+  return `# ${title}\r\n${fields.map(([name, value]) => `${name}:${value}\r\n`).join('')}`;
+}
+
+/** Names of counters as they are shown. */
+const fieldNames: Map<string, string> = new Map();
+
+function fieldNameOf(counter: string): string {
+  let name = fieldNames.get(counter);
+  if (name === undefined) {
+    name = `dure_${counter.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)}`;
+    fieldNames.set(counter, name);
+  }
+  return name;
+}
+
+const units = ['B', 'K', 'M', 'G', 'T', 'P'];
+
+/** As Redis prints sizes for people: `1.50M`. */
+function human(bytes: number): string {
+  if (bytes < 1024) return `${bytes}B`;
+  let size = bytes;
+  let unit = 0;
+  while (size >= 1024 && unit < units.length - 1) {
+    size /= 1024;
+    unit++;
+  }
+  return `${size.toFixed(2)}${units[unit]}`;
+}
+
+export const INFO_HANDLERS: HandlerTable = { info };

@@ -1,0 +1,166 @@
+/**
+ * Sets: a member is a name whose value is empty. The order in which members are told is that of their bytes.
+ */
+
+import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { type RespValue, SetReply } from '../../resp/value.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { KIND_SET } from '../../rows/names.ts';
+import type { Values } from '../../rows/values.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
+import { expectKind, reading, readingAny, readingValues, writing, writingAny } from '../core/collections.ts';
+import type { Call, Handler, HandlerTable } from '../core/command.ts';
+import { errorReply } from '../core/error-replies.ts';
+import { pickCounted, pickSome, pickWithRepeats, randomOf, signedCountOf } from '../core/pick-random.ts';
+import { scanning } from '../core/scan-collection.ts';
+
+const errorNotPositive = errorReply('ERR value is out of range, must be positive');
+const errorKeyCount = errorReply('ERR numkeys should be greater than 0');
+const errorFewKeys = errorReply("ERR Number of keys can't be greater than number of args");
+const errorLimit = errorReply("ERR LIMIT can't be negative");
+const noBytes = new Uint8Array(0);
+
+/** Members of some sets together. One that is named many times is looked at once. */
+type Combine = (sets: readonly Collection[]) => readonly ByteString[];
+
+/** @param countMax it is enough to find so many */
+function intersection(sets: readonly Collection[], countMax = Infinity): ByteString[] {
+  const [smallest, ...others] = [...new Set(sets)].sort((a, b) => a.size - b.size);
+  const common: ByteString[] = [];
+  for (const name of smallest!.names()) {
+    if (common.length >= countMax) break;
+    if (others.every((other) => other.get(name) !== undefined)) common.push(name);
+  }
+  return common;
+}
+
+function union(sets: readonly Collection[]): readonly ByteString[] {
+  const all = new Set<ByteString>();
+  for (const set of new Set(sets)) for (const name of set.names()) all.add(name);
+  return [...all];
+}
+
+function difference([first, ...rest]: readonly Collection[]): readonly ByteString[] {
+  const others = [...new Set(rest)];
+  return first!.names().filter((name) => others.every((other) => other.get(name) === undefined));
+}
+
+function add(set: Collection, name: ByteString): boolean {
+  const isNew = set.get(name) === undefined;
+  if (isNew) set.set(name, noBytes);
+  else set.reaffirm(name);
+  return isNew;
+}
+
+function combined(combine: Combine): Handler {
+  return reading(KIND_SET, (_, ...sets) => new SetReply(combine(sets).map(bytesOf)));
+}
+
+/** The key of the result may hold anything, and may be one of the sets. */
+function stored(combine: Combine): Handler {
+  return writingAny((_, target, ...sets) => {
+    for (const set of sets) expectKind(set, KIND_SET);
+    const members = combine(sets);
+    replaceAll(target!, KIND_SET);
+    for (const member of members) target!.set(member, noBytes);
+    return members.length;
+  });
+}
+
+/** Whatever a key holds goes; what is set next makes a collection of this kind. */
+export function replaceAll(target: Collection, kind: number): void {
+  if (target.kind !== 0) target.clear();
+  target.kindNew = kind;
+}
+
+/** The count of SPOP and its like. */
+export function positiveOf(bytes: Uint8Array): number {
+  const count = clampedIntegerOf(bytes, errorNotPositive);
+  return count < 0 ? refuse(errorNotPositive) : count;
+}
+
+/** What follows `numkeys` and the keys of SINTERCARD and ZINTERCARD. @returns Infinity for no limit */
+export function cardinalityLimitOf(args: readonly Uint8Array[], from: number): number {
+  let limit = 0;
+  for (let at = from; at < args.length; at += 2) {
+    const value = args[at + 1];
+    if (value === undefined || !isWord(args[at]!, 'LIMIT')) syntaxError();
+    limit = clampedIntegerOf(value, errorLimit);
+    if (limit < 0) refuse(errorLimit);
+  }
+  return limit === 0 ? Infinity : limit;
+}
+
+function sintercard({ args }: Call, sets: readonly Collection[]): RespValue {
+  const count = clampedIntegerOf(args[1]!, errorKeyCount);
+  if (count < 1) refuse(errorKeyCount);
+  if (count > args.length - 2) refuse(errorFewKeys);
+  const limit = cardinalityLimitOf(args, 2 + count);
+  for (const set of sets) expectKind(set, KIND_SET);
+  return intersection(sets, limit).length;
+}
+
+function smove(call: Call, source: Collection, target: Collection): RespValue {
+  if (source.kind === 0) return 0;
+  expectKind(source, KIND_SET);
+  expectKind(target, KIND_SET);
+  const member = call.text(3);
+  if (source === target || source.get(member) === undefined) return source.get(member) === undefined ? 0 : 1;
+  source.delete(member);
+  target.kindNew = KIND_SET;
+  add(target, member);
+  return 1;
+}
+
+function spop(call: Call, set: Collection): RespValue {
+  const { args } = call;
+  if (args.length > 3) syntaxError();
+  const count = args.length === 3 ? positiveOf(args[2]!) : undefined;
+  expectKind(set, KIND_SET);
+  const picked = pickSome(randomOf(call), set, count ?? 1);
+  if (picked.length === set.size) {
+    if (picked.length > 0) set.clear();
+  } else for (const member of picked) set.delete(member);
+  if (count !== undefined) return new SetReply(picked.map(bytesOf));
+  return picked.length === 0 ? null : bytesOf(picked[0]!);
+}
+
+function srandmember(call: Call, set: Collection): RespValue {
+  const { args } = call;
+  if (args.length > 3) syntaxError();
+  const count = args.length === 3 ? signedCountOf(args[2]!) : undefined;
+  expectKind(set, KIND_SET);
+  if (count !== undefined) return pickCounted(randomOf(call), set, count).map(bytesOf);
+  const [member] = pickWithRepeats(randomOf(call), set, 1);
+  return member === undefined ? null : bytesOf(member);
+}
+
+function isMember(set: Values, member: Uint8Array): number {
+  return set.get(byteString(member)) === undefined ? 0 : 1;
+}
+
+export const SETS_HANDLERS: HandlerTable = {
+  sadd: writing(KIND_SET, ({ args }, set) =>
+    args.slice(2).reduce((count, member) => count + (add(set!, byteString(member)) ? 1 : 0), 0),
+  ),
+  srem: writing(KIND_SET, ({ args }, set) =>
+    args.slice(2).reduce((count, member) => count + (set!.delete(byteString(member)) ? 1 : 0), 0),
+  ),
+  smove: writingAny((call, source, target) => smove(call, source!, target!)),
+  spop: writingAny((call, set) => spop(call, set!)),
+  sismember: readingValues(KIND_SET, ({ args }, set) => isMember(set, args[2]!)),
+  smismember: readingValues(KIND_SET, ({ args }, set) =>
+    args.slice(2).map((member) => isMember(set, member)),
+  ),
+  smembers: combined(union),
+  scard: readingValues(KIND_SET, (_, set) => set.size),
+  srandmember: readingAny((call, set) => srandmember(call, set!)),
+  sinter: combined(intersection),
+  sintercard: readingAny((call, ...sets) => sintercard(call, sets)),
+  sinterstore: stored(intersection),
+  sunion: combined(union),
+  sunionstore: stored(union),
+  sdiff: combined(difference),
+  sdiffstore: stored(difference),
+  sscan: scanning(KIND_SET, (member) => [bytesOf(member)]),
+};

@@ -1,0 +1,291 @@
+/**
+ * Sorted sets: members with scores. See `score-order.ts` for how they are kept, `set-operations.ts` for ZUNION and its like.
+ */
+
+import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { formatDouble, parseDouble } from '../../resp/number.ts';
+import { DoubleReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { scoreOfValue } from '../../rows/entries.ts';
+import { KIND_SORTED_SET } from '../../rows/names.ts';
+import type { Values } from '../../rows/values.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
+import { expectKind, readingAny, readingValues, writing, writingAny } from '../core/collections.ts';
+import type { Call, Handler, HandlerTable } from '../core/command.ts';
+import { errorReply } from '../core/error-replies.ts';
+import { pairCountOf, pickCounted, pickWithRepeats, randomOf } from '../core/pick-random.ts';
+import { scanning } from '../core/scan-collection.ts';
+import { positiveOf, replaceAll } from '../sets/commands.ts';
+import { type RangeBy, rangeOf, rangeQueryOf } from './ranges.ts';
+import { rankOf, type Scored, scoredBetween, scoreOf, setScore } from './score-order.ts';
+
+const errorFloat = errorReply('ERR value is not a valid float');
+const errorNotNumber = errorReply('ERR resulting score is not a number (NaN)');
+const errorNxXx = errorReply('ERR XX and NX options at the same time are not compatible');
+const errorGtLt = errorReply('ERR GT, LT, and/or NX options at the same time are not compatible');
+const errorIncrement = errorReply('ERR INCR option supports a single increment-element pair');
+const errorKeyCount = errorReply('ERR numkeys should be greater than 0');
+const errorCount = errorReply('ERR count should be greater than 0');
+
+const addWords = ['NX', 'XX', 'GT', 'LT', 'CH', 'INCR'] as const;
+type AddWord = (typeof addWords)[number];
+
+/** What ZADD, ZINCRBY and GEOADD ask for. */
+export interface Addition {
+  readonly words: ReadonlySet<string>;
+  readonly members: readonly Scored[];
+}
+
+/** Members in a reply: with scores they are pairs, which lie flat in RESP2. */
+export function replyOfScored(call: Call, list: readonly Scored[], withScores: boolean): RespValue {
+  if (!withScores) return list.map(({ member }) => bytesOf(member));
+  const pairs = list.map(pairOf);
+  return call.session.protocol === 3 ? pairs : pairs.flat();
+}
+
+function pairOf({ member, score }: Scored): RespValue[] {
+  return [bytesOf(member), new DoubleReply(score)];
+}
+
+function doubleOrNull(score: number | undefined): RespValue {
+  return score === undefined ? null : new DoubleReply(score);
+}
+
+/** @throws CommandError for words that exclude each other */
+export function checkAddition(words: ReadonlySet<string>, memberCount: number): void {
+  if (words.has('NX') && words.has('XX')) refuse(errorNxXx);
+  if ([...words].filter((word) => word === 'NX' || word === 'GT' || word === 'LT').length > 1)
+    refuse(errorGtLt);
+  if (words.has('INCR') && memberCount > 1) refuse(errorIncrement);
+}
+
+function additionOf(args: readonly Uint8Array[], isIncrement: boolean): Addition {
+  const words = new Set<AddWord>(isIncrement ? ['INCR'] : []);
+  let from = 2;
+  for (; from < args.length; from++) {
+    const word = addWords.find((each) => isWord(args[from]!, each));
+    if (word === undefined) break;
+    words.add(word);
+  }
+  const count = (args.length - from) / 2;
+  if (count === 0 || !Number.isInteger(count)) syntaxError();
+  checkAddition(words, count);
+  const members = Array.from({ length: count }, (_, at) => ({
+    score: parseDouble(byteString(args[from + 2 * at]!)) ?? refuse(errorFloat),
+    member: byteString(args[from + 2 * at + 1]!),
+  }));
+  return { words, members };
+}
+
+/** Adds members, or changes their scores, as the words allow. */
+export function addMembers(set: Collection, { words, members }: Addition): RespValue {
+  let added = 0;
+  let updated = 0;
+  let last: number | undefined;
+  for (const { member, score } of members) {
+    const current = scoreOf(set, member);
+    if (words.has(current === undefined ? 'XX' : 'NX')) continue;
+    const next = words.has('INCR') ? (current ?? 0) + score : score;
+    if (Number.isNaN(next)) refuse(errorNotNumber);
+    if (current !== undefined) {
+      if ((words.has('LT') && next >= current) || (words.has('GT') && next <= current)) continue;
+    }
+    last = next;
+    if (next === current) {
+      set.reaffirm(member);
+      continue;
+    }
+    if (current === undefined) added++;
+    else updated++;
+    setScore(set, member, next);
+  }
+  if (words.has('INCR')) return doubleOrNull(last);
+  return words.has('CH') ? added + updated : added;
+}
+
+function adding(isIncrement: boolean): Handler {
+  return writingAny((call, set) => {
+    const addition = additionOf(call.args, isIncrement);
+    expectKind(set!, KIND_SORTED_SET);
+    set!.kindNew = KIND_SORTED_SET;
+    return addMembers(set!, addition);
+  });
+}
+
+/** ZRANGE, and its older forms, which say in their names by what. */
+function ranging(by?: RangeBy, isReverse = false): Handler {
+  return readingAny((call, set) => {
+    const { run, withScores } = rangeQueryOf(call.args, 2, false, by, isReverse);
+    expectKind(set!, KIND_SORTED_SET);
+    return replyOfScored(call, run(set!), withScores);
+  });
+}
+
+/** Whatever the key held goes. @returns how many members there are now */
+export function storeScored(target: Collection, list: readonly Scored[]): number {
+  replaceAll(target, KIND_SORTED_SET);
+  for (const { member, score } of list) setScore(target, member, score);
+  return list.length;
+}
+
+function zrangestore({ args }: Call, target: Collection, source: Collection): RespValue {
+  const { run } = rangeQueryOf(args, 3, true);
+  expectKind(source, KIND_SORTED_SET);
+  return storeScored(target, run(source));
+}
+
+function counting(by: RangeBy): Handler {
+  return readingAny(({ args }, set) => {
+    const range = rangeOf(by, args[2]!, args[3]!);
+    expectKind(set!, KIND_SORTED_SET);
+    return range(set!).count;
+  });
+}
+
+function removing(by: RangeBy): Handler {
+  return writingAny(({ args }, set) => {
+    const range = rangeOf(by, args[2]!, args[3]!);
+    expectKind(set!, KIND_SORTED_SET);
+    return removeAll(set!, range(set!).slice());
+  });
+}
+
+function removeAll(set: Collection, list: readonly Scored[]): number {
+  if (list.length === set.size) {
+    if (set.size > 0) set.clear();
+  } else for (const { member } of list) set.delete(member);
+  return list.length;
+}
+
+function ranking(isReverse: boolean): Handler {
+  return readingAny(({ args, command }, set) => {
+    if (args.length > 4)
+      refuse(errorReply(`ERR wrong number of arguments for '${command.fullName}' command`));
+    const withScore = args.length === 4;
+    if (withScore && !isWord(args[3]!, 'WITHSCORE')) syntaxError();
+    expectKind(set!, KIND_SORTED_SET);
+    const member = byteString(args[2]!);
+    const score = scoreOf(set!, member);
+    if (score === undefined) return withScore ? NULL_ARRAY : null;
+    const place = rankOf(set!, member, score);
+    const rank = isReverse ? set!.size - 1 - place : place;
+    return withScore ? [rank, new DoubleReply(score)] : rank;
+  });
+}
+
+/** Takes members away from one end. */
+export function popMembers(set: Collection, isMax: boolean, count: number): readonly Scored[] {
+  const popped = isMax
+    ? scoredBetween(set, set.size - count, set.size).reverse()
+    : scoredBetween(set, 0, count);
+  removeAll(set, popped);
+  return popped;
+}
+
+function popping(isMax: boolean): Handler {
+  return writingAny((call, set) => {
+    const { args } = call;
+    if (args.length > 3) syntaxError();
+    const count = args.length === 3 ? positiveOf(args[2]!) : undefined;
+    expectKind(set!, KIND_SORTED_SET);
+    const popped = popMembers(set!, isMax, count ?? 1);
+    return count === undefined ? popped.flatMap(pairOf) : replyOfScored(call, popped, true);
+  });
+}
+
+/** What ZMPOP asks for, and BZMPOP after its timeout. */
+export interface PopQuery {
+  readonly keyCount: number;
+  readonly isMax: boolean;
+  readonly count: number;
+}
+
+/** @param at the argument that says how many keys there are */
+export function popQueryOf(args: readonly Uint8Array[], at: number): PopQuery {
+  const keyCount = clampedIntegerOf(args[at]!, errorKeyCount);
+  if (keyCount < 1) refuse(errorKeyCount);
+  const where = args[at + keyCount + 1];
+  if (where === undefined) syntaxError();
+  const isMax = isWord(where, 'MAX');
+  if (!isMax && !isWord(where, 'MIN')) syntaxError();
+  const rest = args.slice(at + keyCount + 2);
+  if (rest.length === 0) return { keyCount, isMax, count: 1 };
+  if (rest.length === 1 || !isWord(rest[0]!, 'COUNT')) syntaxError();
+  const count = clampedIntegerOf(rest[1]!, errorCount);
+  if (count < 1) refuse(errorCount);
+  if (rest.length > 2) syntaxError();
+  return { keyCount, isMax, count };
+}
+
+/** Pops from the first of some keys that holds anything: the key and what was popped, or undefined. */
+export function popFirst(
+  keys: readonly Uint8Array[],
+  sets: readonly Collection[],
+  { isMax, count }: PopQuery,
+): RespValue | undefined {
+  const at = sets.findIndex(({ kind }) => kind !== 0);
+  if (at < 0) return undefined;
+  expectKind(sets[at]!, KIND_SORTED_SET);
+  return [keys[at]!, popMembers(sets[at]!, isMax, count).map(pairOf)];
+}
+
+const zmpop = writingAny(
+  ({ args }, ...sets) => popFirst(args.slice(2), sets, popQueryOf(args, 1)) ?? NULL_ARRAY,
+);
+
+function zrandmember(call: Call, set: Collection): RespValue {
+  const { args } = call;
+  const count = pairCountOf(args, 'WITHSCORES');
+  expectKind(set, KIND_SORTED_SET);
+  const random = randomOf(call);
+  if (count === undefined) {
+    const [member] = pickWithRepeats(random, set, 1);
+    return member === undefined ? null : bytesOf(member);
+  }
+  const picked = pickCounted(random, set, count, args.length === 4);
+  const list = picked.map((member) => ({ member, score: scoreOf(set, member)! }));
+  return replyOfScored(call, list, args.length === 4);
+}
+
+function scoreReply(set: Values, member: ByteString): RespValue {
+  return doubleOrNull(scoreOf(set, member));
+}
+
+export const SORTED_SETS_HANDLERS: HandlerTable = {
+  zadd: adding(false),
+  zincrby: adding(true),
+  zrem: writing(KIND_SORTED_SET, ({ args }, set) =>
+    args.slice(2).reduce((count, member) => count + (set!.delete(byteString(member)) ? 1 : 0), 0),
+  ),
+  zscore: readingValues(KIND_SORTED_SET, (call, set) => scoreReply(set, call.text(2))),
+  zmscore: readingValues(KIND_SORTED_SET, ({ args }, set) =>
+    args.slice(2).map((member) => scoreReply(set, byteString(member))),
+  ),
+  zcard: readingValues(KIND_SORTED_SET, (_, set) => set.size),
+  zcount: counting('score'),
+  zlexcount: counting('member'),
+  zrange: ranging(),
+  zrevrange: ranging('rank', true),
+  zrangebyscore: ranging('score'),
+  zrevrangebyscore: ranging('score', true),
+  zrangebylex: ranging('member'),
+  zrevrangebylex: ranging('member', true),
+  zrangestore: writingAny((call, target, source) => zrangestore(call, target!, source!)),
+  zrank: ranking(false),
+  zrevrank: ranking(true),
+  zremrangebyrank: removing('rank'),
+  zremrangebyscore: removing('score'),
+  zremrangebylex: removing('member'),
+  zpopmin: popping(false),
+  zpopmax: popping(true),
+  zmpop: (call) => {
+    // Without keys nobody would know where to ask.
+    popQueryOf(call.args, 1);
+    zmpop(call);
+  },
+  zrandmember: readingAny((call, set) => zrandmember(call, set!)),
+  zscan: scanning(KIND_SORTED_SET, (member, value) => [
+    bytesOf(member),
+    bytesOf(formatDouble(scoreOfValue(value))),
+  ]),
+};

@@ -1,0 +1,151 @@
+/**
+ * Ranges of sorted sets: by rank, by score and by member, as ZRANGE and its older forms, ZCOUNT, ZLEXCOUNT and ZREMRANGEBY… say them.
+ */
+
+import { type ByteString, byteString } from '../../base/bytes.ts';
+import { parseDouble } from '../../resp/number.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
+import { errorReply } from '../core/error-replies.ts';
+import { countWhile, type Scored, scoredBetween, scoreOf } from './score-order.ts';
+
+const errorScore = errorReply('ERR min or max is not a float');
+const errorMember = errorReply('ERR min or max not valid string range item');
+const errorRankLimit = errorReply(
+  'ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX',
+);
+const errorMemberScores = errorReply('ERR syntax error, WITHSCORES not supported in combination with BYLEX');
+
+/** Some members that stand beside each other in an order, from the lowest to the highest. */
+export interface Stretch {
+  readonly count: number;
+  /** From one of them to another, the end left out. */
+  slice(from?: number, to?: number): Scored[];
+}
+
+export type Range = (set: Collection) => Stretch;
+
+export type RangeBy = 'rank' | 'score' | 'member';
+
+/** Redis is less strict with the end of a range than with a score: spaces may lead, and what no double holds is infinite or 0. */
+const looseDecimal = /^[ \t-\r]*[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i;
+
+/** An end of a range of scores: `1.5`, `(1.5`. `strtod` takes nothing for 0. */
+function scoreEnd(bytes: Uint8Array): { readonly score: number; readonly isOpen: boolean } {
+  const text = byteString(bytes);
+  const isOpen = text.startsWith('(');
+  const digits = isOpen ? text.slice(1) : text;
+  if (digits === '' || looseDecimal.test(digits)) return { isOpen, score: Number(digits) };
+  return { isOpen, score: parseDouble(digits) ?? refuse(errorScore) };
+}
+
+function scoreRange(low: Uint8Array, high: Uint8Array): Range {
+  const min = scoreEnd(low);
+  const max = scoreEnd(high);
+  return (set) => {
+    const from = countWhile(set, ({ score }) => (min.isOpen ? score <= min.score : score < min.score));
+    const to = countWhile(set, ({ score }) => (max.isOpen ? score < max.score : score <= max.score));
+    return stretch(from, to, (first, end) => scoredBetween(set, first, end));
+  };
+}
+
+/** @param slice gives members by their places among all */
+function stretch(from: number, to: number, slice: (from: number, to: number) => Scored[]): Stretch {
+  const count = Math.max(0, to - from);
+  return {
+    count,
+    slice: (first = 0, end = count) =>
+      first >= Math.min(end, count) ? [] : slice(from + first, from + Math.min(end, count)),
+  };
+}
+
+/** How many members are below an end of a range: `-`, `+`, `[a`, `(a`. */
+function memberEnd(bytes: Uint8Array, isLow: boolean): (set: Collection) => number {
+  const text = byteString(bytes);
+  if (text === '-') return () => 0;
+  if (text === '+') return (set) => set.size;
+  const member: ByteString = text.slice(1);
+  const isOpen = text.startsWith('(');
+  if (!isOpen && !text.startsWith('[')) refuse(errorMember);
+  return (set) => set.placeOf(member) + (isOpen === isLow && set.get(member) !== undefined ? 1 : 0);
+}
+
+/** Meant for sets in which all scores are the same; where they are not it is still the order of members. */
+function memberRange(low: Uint8Array, high: Uint8Array): Range {
+  const from = memberEnd(low, true);
+  const to = memberEnd(high, false);
+  return (set) =>
+    stretch(from(set), to(set), (first, end) =>
+      set.namesBetween(first, end).map((member) => ({ member, score: scoreOf(set, member)! })),
+    );
+}
+
+/** @param isReverse ranks are counted from the highest score */
+function rankRange(first: Uint8Array, last: Uint8Array, isReverse: boolean): Range {
+  const start = clampedIntegerOf(first);
+  const stop = clampedIntegerOf(last);
+  return (set) => {
+    const from = Math.max(start < 0 ? set.size + start : start, 0);
+    const to = Math.min((stop < 0 ? set.size + stop : stop) + 1, set.size);
+    const [first, end] = isReverse ? [set.size - to, set.size - from] : [from, to];
+    return stretch(first, end, (one, other) => scoredBetween(set, one, other));
+  };
+}
+
+/** A range that two arguments say, the lower end first. @throws CommandError */
+export function rangeOf(by: RangeBy, low: Uint8Array, high: Uint8Array): Range {
+  if (by === 'score') return scoreRange(low, high);
+  return by === 'member' ? memberRange(low, high) : rankRange(low, high, false);
+}
+
+/** What a command of the family of ZRANGE asks for. */
+export interface RangeQuery {
+  readonly withScores: boolean;
+  readonly run: (set: Collection) => readonly Scored[];
+}
+
+/**
+ * @param at the argument with the first end of the range
+ * @param by left out: the options say it, and the direction
+ */
+export function rangeQueryOf(
+  args: readonly Uint8Array[],
+  at: number,
+  isStore: boolean,
+  by?: RangeBy,
+  isReversed = false,
+): RangeQuery {
+  let kind = by;
+  let isReverse = isReversed;
+  let withScores = false;
+  let offset = 0;
+  let count = -1;
+  for (let next = at + 2; next < args.length; next++) {
+    const word = args[next]!;
+    if (!isStore && isWord(word, 'WITHSCORES')) withScores = true;
+    else if (isWord(word, 'LIMIT') && next + 2 < args.length) {
+      offset = clampedIntegerOf(args[++next]!);
+      count = clampedIntegerOf(args[++next]!);
+    } else if (by === undefined && isWord(word, 'REV')) isReverse = true;
+    else if (kind === undefined && isWord(word, 'BYLEX')) kind = 'member';
+    else if (kind === undefined && isWord(word, 'BYSCORE')) kind = 'score';
+    else syntaxError();
+  }
+  const isByRank = kind === undefined || kind === 'rank';
+  if (isByRank && count !== -1) refuse(errorRankLimit);
+  if (kind === 'member' && withScores) refuse(errorMemberScores);
+  const [first, second] = [args[at]!, args[at + 1]!];
+  if (isByRank) {
+    const range = rankRange(first, second, isReverse);
+    return { withScores, run: (set) => (isReverse ? range(set).slice().reverse() : range(set).slice()) };
+  }
+  const range = isReverse ? rangeOf(kind!, second, first) : rangeOf(kind!, first, second);
+  const run = (set: Collection): readonly Scored[] => {
+    if (offset < 0) return [];
+    const found = range(set);
+    const end = count < 0 ? found.count : Math.min(offset + count, found.count);
+    if (!isReverse) return found.slice(offset, end);
+    return found.slice(found.count - end, found.count - offset).reverse();
+  };
+  return { withScores, run };
+}

@@ -1,0 +1,163 @@
+/**
+ * ZUNION, ZINTER, ZDIFF, what stores their results, and ZINTERCARD. A set may stand among sorted sets: its members have the score 1.
+ */
+
+import { type ByteString, byteString } from '../../base/bytes.ts';
+import { parseDouble } from '../../resp/number.ts';
+import type { RespValue } from '../../resp/value.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { KIND_SET, KIND_SORTED_SET } from '../../rows/names.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
+import { expectFewRepeats, readingAny, writingAny } from '../core/collections.ts';
+import type { Call, Handler, HandlerTable } from '../core/command.ts';
+import { errorReply } from '../core/error-replies.ts';
+import { ERROR_WRONG_TYPE } from '../core/node-requests.ts';
+import { cardinalityLimitOf } from '../sets/commands.ts';
+import { replyOfScored, storeScored } from './commands.ts';
+import { compareScored, type Scored, scoreOf } from './score-order.ts';
+
+const errorWeight = errorReply('ERR weight value is not a float');
+
+/** One of the sets, with what its scores are multiplied by. */
+interface Source {
+  readonly set: Collection;
+  readonly weight: number;
+}
+
+type Aggregate = (a: number, b: number) => number;
+
+/** Infinity and minus infinity make 0, and so does infinity times 0. */
+function orZero(score: number): number {
+  return Number.isNaN(score) ? 0 : score;
+}
+
+const aggregates: ReadonlyMap<string, Aggregate> = new Map([
+  ['SUM', (a: number, b: number) => orZero(a + b)],
+  ['MIN', (a: number, b: number) => (Number.isNaN(b) ? a : Math.min(a, b))],
+  ['MAX', (a: number, b: number) => (Number.isNaN(b) ? a : Math.max(a, b))],
+]);
+
+/** Not in order yet. */
+type Combine = (sources: readonly Source[], aggregate: Aggregate) => Scored[];
+
+function plainScore(set: Collection, member: ByteString): number | undefined {
+  if (set.kind !== KIND_SET) return scoreOf(set, member);
+  return set.get(member) === undefined ? undefined : 1;
+}
+
+/** From the smallest to the largest, as Redis adds them up: the sum of doubles depends on it. */
+function bySize(sources: readonly Source[]): readonly Source[] {
+  return [...sources].sort((a, b) => a.set.size - b.set.size);
+}
+
+function union(sources: readonly Source[], aggregate: Aggregate): Scored[] {
+  const scores: Map<ByteString, number> = new Map();
+  for (const { set, weight } of bySize(sources)) {
+    for (const member of set.names()) {
+      const score = orZero(weight * plainScore(set, member)!);
+      const known = scores.get(member);
+      scores.set(member, known === undefined ? score : aggregate(known, score));
+    }
+  }
+  return [...scores].map(([member, score]) => ({ member, score }));
+}
+
+function intersection(sources: readonly Source[], aggregate: Aggregate, countMax = Infinity): Scored[] {
+  const [smallest, ...others] = bySize(sources);
+  const common: Scored[] = [];
+  for (const member of smallest!.set.names()) {
+    if (common.length >= countMax) break;
+    let score: number | undefined = orZero(smallest!.weight * plainScore(smallest!.set, member)!);
+    for (const { set, weight } of others) {
+      const other = plainScore(set, member);
+      score = other === undefined ? undefined : aggregate(score, other * weight);
+      if (score === undefined) break;
+    }
+    if (score !== undefined) common.push({ member, score });
+  }
+  return common;
+}
+
+function difference([first, ...others]: readonly Source[]): Scored[] {
+  const { set } = first!;
+  return set
+    .names()
+    .filter((member) => others.every((other) => other.set.get(member) === undefined))
+    .map((member) => ({ member, score: plainScore(set, member)! }));
+}
+
+/**
+ * How many keys there are.
+ * @param at the argument that says it
+ */
+function keyCountOf({ args, command }: Call, at: number): number {
+  const count = clampedIntegerOf(args[at]!);
+  if (count < 1) refuse(errorReply(`ERR at least 1 input key is needed for '${command.fullName}' command`));
+  return count > args.length - at - 1 ? syntaxError() : count;
+}
+
+function checkKinds(sets: readonly Collection[]): void {
+  for (const { kind } of sets)
+    if (kind !== 0 && kind !== KIND_SET && kind !== KIND_SORTED_SET) refuse(ERROR_WRONG_TYPE);
+}
+
+/** Reads the arguments from the number of keys on, and combines the sets. */
+function combined(
+  call: Call,
+  at: number,
+  sets: readonly Collection[],
+  combine: Combine,
+): { readonly list: readonly Scored[]; readonly withScores: boolean } {
+  const { args } = call;
+  const keyCount = keyCountOf(call, at);
+  expectFewRepeats(call);
+  checkKinds(sets);
+  let weights: readonly number[] = [];
+  let aggregate = aggregates.get('SUM')!;
+  let withScores = false;
+  const takesWeights = combine !== difference;
+  for (let next = at + keyCount + 1; next < args.length; next++) {
+    const word = args[next]!;
+    if (takesWeights && isWord(word, 'WEIGHTS') && next + keyCount < args.length) {
+      const given = args.slice(next + 1, next + 1 + keyCount);
+      weights = given.map((weight) => parseDouble(byteString(weight)) ?? refuse(errorWeight));
+      next += keyCount;
+    } else if (takesWeights && isWord(word, 'AGGREGATE') && next + 1 < args.length) {
+      aggregate = aggregates.get(byteString(args[++next]!).toUpperCase()) ?? syntaxError();
+    } else if (at === 1 && isWord(word, 'WITHSCORES')) withScores = true;
+    else syntaxError();
+  }
+  const sources = sets.map((set, index) => ({ set, weight: weights[index] ?? 1 }));
+  return { list: combine(sources, aggregate).sort(compareScored), withScores };
+}
+
+function replied(combine: Combine): Handler {
+  return readingAny((call, ...sets) => {
+    const { list, withScores } = combined(call, 1, sets, combine);
+    return replyOfScored(call, list, withScores);
+  });
+}
+
+/** The key of the result may hold anything, and may be one of the sets. */
+function stored(combine: Combine): Handler {
+  return writingAny((call, target, ...sets) => storeScored(target!, combined(call, 2, sets, combine).list));
+}
+
+function zintercard(call: Call, sets: readonly Collection[]): RespValue {
+  const keyCount = keyCountOf(call, 1);
+  expectFewRepeats(call);
+  checkKinds(sets);
+  const limit = cardinalityLimitOf(call.args, 2 + keyCount);
+  const sources = sets.map((set) => ({ set, weight: 1 }));
+  return intersection(sources, aggregates.get('SUM')!, limit).length;
+}
+
+export const SORTED_SET_ALGEBRA_HANDLERS: HandlerTable = {
+  zunion: replied(union),
+  zunionstore: stored(union),
+  zinter: replied(intersection),
+  zinterstore: stored(intersection),
+  zintercard: readingAny((call, ...sets) => zintercard(call, sets)),
+  zdiff: replied(difference),
+  zdiffstore: stored(difference),
+};

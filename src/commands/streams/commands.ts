@@ -1,0 +1,349 @@
+/**
+ * Streams: XADD, XRANGE and their like. What they keep is in `data-model.ts`, groups of consumers are in `consumer-groups.ts`.
+ *
+ * Checks stand in the order that Redis has them in, so that the same one of several errors is told.
+ */
+
+import { byteString } from '../../base/bytes.ts';
+import { fitsInteger64 } from '../../resp/number.ts';
+import { MapReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { KIND_STREAM } from '../../rows/names.ts';
+import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
+import { expectKind, expectWritable, reading, readingAny, writing, writingAny } from '../core/collections.ts';
+import type { Call, Handler, HandlerTable } from '../core/command.ts';
+import { ERROR_NO_KEY, errorReply } from '../core/error-replies.ts';
+import {
+  type Entry,
+  ERROR_STREAM_ID,
+  ID_MAX,
+  ID_MIN,
+  idAfter,
+  idBefore,
+  idOf,
+  idReply,
+  parseId,
+  rangeIdOf,
+  Stream,
+  type StreamId,
+  strictIdOf,
+} from './data-model.ts';
+
+const errorBothLimits = errorReply(
+  'ERR syntax error, MAXLEN and MINID options at the same time are not compatible',
+);
+const errorMaxLength = errorReply('ERR The MAXLEN argument must be >= 0.');
+const errorLimit = errorReply('ERR The LIMIT argument must be >= 0.');
+const errorLimitAlone = errorReply(
+  'ERR syntax error, LIMIT cannot be used without specifying a trimming strategy',
+);
+const errorLimitExact = errorReply('ERR syntax error, LIMIT cannot be used without the special ~ option');
+const errorTrim = errorReply('ERR syntax error, XTRIM must be called with a trimming strategy');
+const errorZeroId = errorReply('ERR The ID specified in XADD must be greater than 0-0');
+const errorSmallId = errorReply(
+  'ERR The ID specified in XADD is equal or smaller than the target stream top item',
+);
+const errorExhausted = errorReply(
+  'ERR The stream has exhausted the last possible ID, unable to add more items',
+);
+const errorStart = errorReply('ERR invalid start ID for the interval');
+const errorEnd = errorReply('ERR invalid end ID for the interval');
+const errorArity = errorReply("ERR wrong number of arguments for 'xadd' command");
+const errorSetId = errorReply('ERR The ID specified in XSETID is smaller than the target stream top item');
+const errorSetAdded = errorReply(
+  'ERR The entries_added specified in XSETID is smaller than the target stream length',
+);
+const errorSetDeleted = errorReply(
+  'ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id',
+);
+const errorSetBelowDeleted = errorReply(
+  'ERR The ID specified in XSETID is smaller than current max_deleted_entry_id',
+);
+const errorAdded = errorReply('ERR entries_added must be positive');
+
+/** The stream under a key. Ends the command if the key is of another type. */
+export function streamToRead(values: Collection): Stream {
+  expectKind(values, KIND_STREAM);
+  return new Stream(values);
+}
+
+/** As `streamToRead`; a key that is not there may become a stream. */
+export function streamToWrite(values: Collection): Stream {
+  expectWritable(values, KIND_STREAM);
+  return new Stream(values);
+}
+
+/** An entry as it is told: its id, and its fields and values in one list. */
+export function entryReply(stream: Stream, entry: Entry): RespValue {
+  return [idReply(entry.id), stream.fieldsOf(entry)];
+}
+
+/** Which entries go: all but the latest so many, or all before an id. */
+interface Trim {
+  maxLength?: number;
+  minId?: StreamId;
+  /** With `~` no more than so many. */
+  limit: number;
+}
+
+interface AddOptions {
+  readonly trim: Trim | undefined;
+  readonly isOnly: boolean;
+  /** Of XADD: where the id stands. */
+  readonly idAt: number;
+}
+
+/** What XADD has before its id, and XTRIM at all. */
+function addOptionsOf(args: readonly Uint8Array[], isAdd: boolean): AddOptions {
+  let trim: Trim | undefined;
+  let isOnly = false;
+  let limit: number | undefined;
+  let isAbout = false;
+  let at = 2;
+  for (; at < args.length; at++) {
+    const arg = args[at]!;
+    const isLast = at + 1 === args.length;
+    const isLength = isWord(arg, 'MAXLEN');
+    if (isAdd && arg.length === 1 && arg[0] === 0x2a) break;
+    if ((isLength || isWord(arg, 'MINID')) && !isLast) {
+      if (trim !== undefined) refuse(errorBothLimits);
+      const next = byteString(args[at + 1]!);
+      const hasSign = at + 2 < args.length && (next === '~' || next === '=');
+      isAbout = hasSign && next === '~';
+      if (hasSign) at++;
+      const value = args[++at]!;
+      trim = { limit: Number.POSITIVE_INFINITY };
+      if (isLength) {
+        trim.maxLength = clampedIntegerOf(value);
+        if (trim.maxLength < 0) refuse(errorMaxLength);
+      } else trim.minId = strictIdOf(value);
+    } else if (isWord(arg, 'LIMIT') && !isLast) {
+      limit = clampedIntegerOf(args[++at]!);
+      if (limit < 0) refuse(errorLimit);
+    } else if (isAdd && isWord(arg, 'NOMKSTREAM')) isOnly = true;
+    else if (isAdd) {
+      if (parseId(byteString(arg).replace(/-\*$/, '-0')) === undefined) refuse(ERROR_STREAM_ID);
+      break;
+    } else syntaxError();
+  }
+  if (limit !== undefined && limit > 0 && trim === undefined) refuse(errorLimitAlone);
+  if (!isAdd && trim === undefined) refuse(errorTrim);
+  if (limit !== undefined && !isAbout) refuse(errorLimitExact);
+  if (trim !== undefined && limit !== undefined && limit > 0) trim.limit = limit;
+  return { trim, isOnly, idAt: at };
+}
+
+/** Removes what is too much, the oldest first. `~` is taken at its word: an entry costs no more to remove than a block. */
+function trimmed(stream: Stream, { maxLength, minId, limit }: Trim): number {
+  const before = minId === undefined ? undefined : idBefore(minId);
+  const tooMany = maxLength === undefined ? Number.POSITIVE_INFINITY : stream.length - maxLength;
+  const countMax = Math.min(limit, tooMany);
+  if (countMax <= 0 || (minId !== undefined && before === undefined)) return 0;
+  const gone = stream.range(ID_MIN, before ?? ID_MAX, countMax);
+  for (const entry of gone) stream.remove(entry);
+  return gone.length;
+}
+
+/** The id of a new entry. */
+function nextId(stream: Stream, given: string, wall: number): StreamId {
+  const { lastId } = stream.facts;
+  if (lastId === ID_MAX) refuse(errorExhausted);
+  const after = idAfter(lastId)!;
+  if (given === '*') {
+    const now = idOf(BigInt(wall), 0n);
+    return now > lastId ? now : after;
+  }
+  const isOpenEnded = given.endsWith('-*');
+  let id = parseId(isOpenEnded ? given.slice(0, -2) : given)!;
+  // The milliseconds that were asked for stay, also where their last sequence number is taken.
+  if (isOpenEnded && id.slice(0, 8) === after.slice(0, 8)) id = after;
+  return id > lastId ? id : refuse(errorSmallId);
+}
+
+function xadd({ args, data }: Call, values: Collection): RespValue {
+  const { trim, isOnly, idAt } = addOptionsOf(args, true);
+  const fields = args.slice(idAt + 1);
+  if (fields.length < 2 || fields.length % 2 === 1) refuse(errorArity);
+  const given = byteString(args[idAt]!);
+  if (parseId(given) === ID_MIN) refuse(errorZeroId);
+  const stream = streamToWrite(values);
+  if (isOnly && !stream.exists) return null;
+  const id = nextId(stream, given, data.wall());
+  stream.add(id, fields, true);
+  if (trim !== undefined) trimmed(stream, trim);
+  return idReply(id);
+}
+
+/** An end of an interval; `(` leaves out the id itself. */
+export function boundOf(bytes: Uint8Array, isStart: boolean): StreamId {
+  const isOpen = bytes.length > 1 && bytes[0] === 0x28;
+  const missing = isStart ? 0n : 2n ** 64n - 1n;
+  if (!isOpen) return rangeIdOf(bytes, missing);
+  const id = strictIdOf(bytes.subarray(1), missing);
+  return (isStart ? idAfter(id) : idBefore(id)) ?? refuse(isStart ? errorStart : errorEnd);
+}
+
+function xrange({ args }: Call, values: Collection, isReverse: boolean): RespValue {
+  const [start, end] = isReverse ? [args[3]!, args[2]!] : [args[2]!, args[3]!];
+  const [from, to] = [boundOf(start, true), boundOf(end, false)];
+  let count = Number.POSITIVE_INFINITY;
+  for (let at = 4; at < args.length; at += 2) {
+    if (!isWord(args[at]!, 'COUNT') || at + 1 === args.length) syntaxError();
+    count = Math.max(0, clampedIntegerOf(args[at + 1]!));
+  }
+  const stream = streamToRead(values);
+  if (!stream.exists) return [];
+  if (count === 0) return NULL_ARRAY;
+  return stream.range(from, to, count, isReverse).map((entry) => entryReply(stream, entry));
+}
+
+function xdel({ args }: Call, stream: Stream): RespValue {
+  if (!stream.exists) return 0;
+  const ids = args.slice(2).map((arg) => strictIdOf(arg));
+  let count = 0;
+  for (const id of ids) {
+    const [entry] = stream.range(id, id, 1);
+    if (entry === undefined) continue;
+    stream.remove(entry);
+    count++;
+    stream.noteDeleted(id);
+  }
+  return count;
+}
+
+function xsetid({ args }: Call, values: Collection): RespValue {
+  const lastId = strictIdOf(args[2]!);
+  let entriesAdded: number | undefined;
+  let maxDeletedId: StreamId | undefined;
+  for (let at = 3; at < args.length; at += 2) {
+    const value = args[at + 1];
+    if (value === undefined) syntaxError();
+    if (isWord(args[at]!, 'ENTRIESADDED')) {
+      entriesAdded = clampedIntegerOf(value);
+      if (entriesAdded < 0) refuse(errorAdded);
+    } else if (isWord(args[at]!, 'MAXDELETEDID')) {
+      maxDeletedId = strictIdOf(value);
+      if (lastId < maxDeletedId) refuse(errorSetDeleted);
+    } else syntaxError();
+  }
+  const stream = streamToWrite(values);
+  if (!stream.exists) refuse(ERROR_NO_KEY);
+  const { facts } = stream;
+  if (lastId < facts.maxDeletedId) refuse(errorSetBelowDeleted);
+  const [top] = stream.range(ID_MIN, ID_MAX, 1, true);
+  if (top !== undefined && lastId < top.id) refuse(errorSetId);
+  if (entriesAdded !== undefined && entriesAdded < stream.length) refuse(errorSetAdded);
+  const isDeletedSaid = maxDeletedId !== undefined && maxDeletedId !== ID_MIN;
+  stream.facts = {
+    lastId,
+    entriesAdded: entriesAdded ?? facts.entriesAdded,
+    maxDeletedId: isDeletedSaid ? maxDeletedId! : facts.maxDeletedId,
+  };
+  return OK;
+}
+
+const errorNoGroup = errorReply('ERR Missing GROUP option for XREADGROUP');
+const errorTimeout = errorReply('ERR timeout is not an integer or out of range');
+const errorTimeoutNegative = errorReply('ERR timeout is negative');
+const errorTimeoutLarge = errorReply('ERR timeout is out of range');
+const errorGroupOnly = errorReply(
+  'ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.',
+);
+
+/** What XREAD and XREADGROUP have before their streams. */
+export interface ReadOptions {
+  readonly count: number;
+  readonly noAck: boolean;
+  /** Of BLOCK: milliseconds, 0 for ever. */
+  readonly timeoutMs: number | undefined;
+  /** Where the group stands, before its consumer; 0 in XREAD. */
+  readonly groupAt: number;
+  /** Where the first stream stands. */
+  readonly streamsAt: number;
+  readonly ids: readonly Uint8Array[];
+}
+
+function timeoutOf(bytes: Uint8Array, wall: number): number {
+  const timeoutMs = integerOf(bytes, errorTimeout);
+  if (timeoutMs < 0) refuse(errorTimeoutNegative);
+  return fitsInteger64(BigInt(timeoutMs) + BigInt(wall)) ? Number(timeoutMs) : refuse(errorTimeoutLarge);
+}
+
+/** Options come in any order, GROUP too. */
+export function readOptionsOf({ args, command, data }: Call): ReadOptions {
+  const isGroup = command.fullName === 'xreadgroup';
+  const expectGroup = (option: string): void => {
+    if (isGroup) return;
+    refuse(errorReply(`ERR The ${option} option is only supported by XREADGROUP. You called XREAD instead.`));
+  };
+  let count = Number.POSITIVE_INFINITY;
+  let noAck = false;
+  let timeoutMs: number | undefined;
+  let groupAt = 0;
+  let at = 1;
+  for (; at + 1 < args.length && !isWord(args[at]!, 'STREAMS'); at++) {
+    const arg = args[at]!;
+    if (isWord(arg, 'COUNT')) {
+      const given = clampedIntegerOf(args[++at]!);
+      count = given > 0 ? given : Number.POSITIVE_INFINITY;
+    } else if (isWord(arg, 'BLOCK')) timeoutMs = timeoutOf(args[++at]!, data.wall());
+    else if (isWord(arg, 'GROUP') && at + 2 < args.length) {
+      expectGroup('GROUP');
+      groupAt = at + 1;
+      at += 2;
+    } else if (isWord(arg, 'NOACK')) {
+      expectGroup('NOACK');
+      noAck = true;
+    } else syntaxError();
+  }
+  const streams = args.slice(at + 1);
+  if (streams.length === 0) syntaxError();
+  if (streams.length % 2 !== 0) {
+    const wanted = `for each stream key an ID or '${isGroup ? '>' : '$'}' must be specified.`;
+    refuse(errorReply(`ERR Unbalanced '${command.fullName}' list of streams: ${wanted}`));
+  }
+  if (isGroup && groupAt === 0) refuse(errorNoGroup);
+  // Keys are found behind the first word STREAMS that can be the option: a name that comes so late would be taken for it.
+  if (groupAt > 2 && args.slice(groupAt, groupAt + 2).some((name) => isWord(name, 'STREAMS'))) syntaxError();
+  return { count, noAck, timeoutMs, groupAt, streamsAt: at + 1, ids: streams.slice(streams.length / 2) };
+}
+
+/** What was read of each stream by its key, or nil if that is nothing. */
+export function streamsReply(call: Call, found: readonly (readonly [RespValue, RespValue])[]): RespValue {
+  if (found.length === 0) return NULL_ARRAY;
+  return call.session.protocol === 3 ? new MapReply(found) : found;
+}
+
+function xread(call: Call, all: readonly Collection[]): RespValue {
+  const { count, streamsAt, ids } = readOptionsOf(call);
+  const after = ids.map((id, at) => {
+    const stream = streamToRead(all[at]!);
+    const text = byteString(id);
+    if (text === '>') refuse(errorGroupOnly);
+    return text === '$' ? stream.facts.lastId : strictIdOf(id);
+  });
+  const found = all.flatMap((values, at): (readonly [RespValue, RespValue])[] => {
+    const stream = new Stream(values);
+    const from = idAfter(after[at]!);
+    const entries = from === undefined ? [] : stream.range(from, ID_MAX, count);
+    if (entries.length === 0) return [];
+    return [[call.args[streamsAt + at]!, entries.map((entry) => entryReply(stream, entry))]];
+  });
+  return streamsReply(call, found);
+}
+
+/** XREAD without a wait, of streams that are read together. */
+export const READ: Handler = readingAny((call, ...all) => xread(call, all));
+
+export const STREAMS_HANDLERS: HandlerTable = {
+  xadd: writingAny((call, values) => xadd(call, values!)),
+  xdel: writing(KIND_STREAM, (call, values) => xdel(call, new Stream(values!))),
+  xlen: reading(KIND_STREAM, (_, values) => new Stream(values!).length),
+  xrange: readingAny((call, values) => xrange(call, values!, false)),
+  xrevrange: readingAny((call, values) => xrange(call, values!, true)),
+  xsetid: writingAny((call, values) => xsetid(call, values!)),
+  xtrim: writingAny(({ args }, values) => {
+    const { trim } = addOptionsOf(args, false);
+    return trimmed(streamToWrite(values!), trim!);
+  }),
+};

@@ -1,0 +1,538 @@
+/**
+ * Groups of consumers that share the entries of a stream: XGROUP, XREADGROUP, XACK, XPENDING, XCLAIM, XAUTOCLAIM and XINFO.
+ *
+ * In a partition both sides may deliver an entry: at least once, as after a consumer that died.
+ */
+
+import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { ErrorReply, MapReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { KIND_STREAM } from '../../rows/names.ts';
+import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
+import { reading, readingAny, writing, writingAny } from '../core/collections.ts';
+import type { Call, Handler, HandlerTable } from '../core/command.ts';
+import { ERROR_NO_KEY, errorReply } from '../core/error-replies.ts';
+import { boundOf, entryReply, readOptionsOf, streamsReply, streamToRead, streamToWrite } from './commands.ts';
+import { entriesUpTo, hasGaps, lagOf } from './consumer-lag.ts';
+import {
+  ID_MAX,
+  ID_MIN,
+  idReply,
+  type Pending,
+  parseId,
+  READ_UNKNOWN,
+  rangeIdOf,
+  Stream,
+  type StreamId,
+  strictIdOf,
+} from './data-model.ts';
+
+const errorNoStream = errorReply(
+  'ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.',
+);
+const errorBusy = errorReply('BUSYGROUP Consumer Group name already exists');
+const errorRead = errorReply('ERR value for ENTRIESREAD must be positive or -1');
+const errorMeaningless = errorReply(
+  'ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.',
+);
+const errorIdle = errorReply('ERR Invalid min-idle-time argument for XCLAIM');
+const errorAutoIdle = errorReply('ERR Invalid min-idle-time argument for XAUTOCLAIM');
+const errorCount = errorReply('ERR COUNT must be > 0');
+const claimedDefault = 100;
+/** The greatest COUNT that Redis takes. */
+const claimedMax = 2n ** 59n - 1n;
+/** XAUTOCLAIM looks at so many for each that it may claim. */
+const attemptsPerClaim = 10;
+const fullDefault = 10;
+/** That a consumer asked in vain is written only so often, milliseconds: each write wakes those who wait for the stream, itself too. */
+const seenEveryMs = 1000;
+
+function noGroup(group: Uint8Array, key: Uint8Array, where = ''): never {
+  const [groupText, keyText] = [byteString(group), byteString(key)];
+  if (where === 'XGROUP')
+    return refuse(
+      ErrorReply.ofLine(`NOGROUP No such consumer group '${groupText}' for key name '${keyText}'`),
+    );
+  return refuse(
+    ErrorReply.ofLine(`NOGROUP No such key '${keyText}' or consumer group '${groupText}'${where}`),
+  );
+}
+
+function subcommandError(call: Call): never {
+  const [name, word] = [call.text(0).toUpperCase(), call.text(1)];
+  return refuse(
+    errorReply(`ERR unknown subcommand or wrong number of arguments for '${word}'. Try ${name} HELP.`),
+  );
+}
+
+// XGROUP.
+
+/** What CREATE and SETID have behind the id. */
+function groupOptionsOf(call: Call, mayMake: boolean): { isMade: boolean; entriesRead: number } {
+  const { args } = call;
+  let isMade = false;
+  let entriesRead = READ_UNKNOWN;
+  for (let at = 5; at < args.length; at++) {
+    if (mayMake && isWord(args[at]!, 'MKSTREAM')) isMade = true;
+    else if (isWord(args[at]!, 'ENTRIESREAD') && at + 1 < args.length) {
+      entriesRead = clampedIntegerOf(args[++at]!);
+      if (entriesRead < READ_UNKNOWN) refuse(errorRead);
+    } else subcommandError(call);
+  }
+  return { isMade, entriesRead };
+}
+
+function positionOf(stream: Stream, bytes: Uint8Array, idOf: (bytes: Uint8Array) => StreamId): StreamId {
+  return byteString(bytes) === '$' ? stream.facts.lastId : idOf(bytes);
+}
+
+function create(call: Call, values: Collection): RespValue {
+  const { args } = call;
+  const { isMade, entriesRead } = groupOptionsOf(call, true);
+  const stream = streamToWrite(values);
+  if (!stream.exists && !isMade) refuse(errorNoStream);
+  if (args.length > 8) subcommandError(call);
+  const group = byteString(args[3]!);
+  const lastId = positionOf(stream, args[4]!, strictIdOf);
+  if (!stream.exists) stream.facts = { lastId: ID_MIN, maxDeletedId: ID_MIN, entriesAdded: 0 };
+  if (stream.group(group) !== undefined) refuse(errorBusy);
+  stream.setGroup(group, { lastId, entriesRead });
+  return OK;
+}
+
+/** The group that a subcommand of XGROUP names, which must be there. */
+function groupOf(call: Call, stream: Stream): ByteString {
+  if (!stream.exists) refuse(errorNoStream);
+  const group = call.text(3);
+  if (stream.group(group) === undefined) noGroup(call.args[3]!, call.args[2]!, 'XGROUP');
+  return group;
+}
+
+/** A subcommand of XGROUP on a group that must be there. */
+function ofGroup(run: (call: Call, stream: Stream, group: ByteString) => RespValue) {
+  return writing(KIND_STREAM, (call, values) => {
+    const stream = new Stream(values!);
+    return run(call, stream, groupOf(call, stream));
+  });
+}
+
+function setid(call: Call, values: Collection): RespValue {
+  const { args } = call;
+  const { entriesRead } = groupOptionsOf(call, false);
+  const stream = streamToWrite(values);
+  const group = groupOf(call, stream);
+  if (args.length > 7) subcommandError(call);
+  stream.setGroup(group, { lastId: positionOf(stream, args[4]!, rangeIdOf), entriesRead });
+  return OK;
+}
+
+function createConsumer({ args, data }: Call, stream: Stream, group: ByteString): RespValue {
+  const name = byteString(args[4]!);
+  if (stream.consumer(group, name) !== undefined) return 0;
+  stream.setConsumer(group, name, { seenAt: data.wall(), activeAt: 0 });
+  return 1;
+}
+
+function removeConsumer({ args }: Call, stream: Stream, group: ByteString): RespValue {
+  const name = byteString(args[4]!);
+  const own = stream.pending(group).filter(({ consumer }) => consumer === name);
+  for (const { id } of own) stream.acknowledge(group, id);
+  stream.removeConsumer(group, name);
+  return own.length;
+}
+
+// Reading and claiming.
+
+/** Who asks is a consumer from then on. */
+function meet(stream: Stream, group: ByteString, name: ByteString, wall: number, isActive: boolean): void {
+  const known = stream.consumer(group, name);
+  if (known !== undefined && !isActive && wall - known.seenAt < seenEveryMs) return;
+  stream.setConsumer(group, name, { seenAt: wall, activeAt: isActive ? wall : (known?.activeAt ?? 0) });
+}
+
+function deliver(
+  stream: Stream,
+  group: ByteString,
+  consumer: ByteString,
+  { count, noAck, wall }: { readonly count: number; readonly noAck: boolean; readonly wall: number },
+): RespValue[] {
+  const known = stream.group(group)!;
+  let { lastId, entriesRead } = known;
+  const { entries, progress } = stream.unread(known.progress, count);
+  for (const { id } of entries) {
+    const isCounted = entriesRead !== READ_UNKNOWN && !hasGaps(stream, id);
+    entriesRead = isCounted ? entriesRead + 1 : entriesUpTo(stream, id);
+    if (id > lastId) lastId = id;
+    if (!noAck) stream.setPending(group, { id, consumer, deliveredAt: wall, deliveries: 1 });
+  }
+  if (progress !== known.progress) stream.setGroup(group, { lastId, entriesRead, progress });
+  meet(stream, group, consumer, wall, entries.length > 0);
+  return entries.map((entry) => entryReply(stream, entry));
+}
+
+/** The first so many that are wanted, up to an id. */
+function firstOf(
+  all: Iterable<Pending>,
+  to: StreamId,
+  count: number,
+  isWanted: (one: Pending) => boolean,
+): Pending[] {
+  const found: Pending[] = [];
+  for (const one of all) {
+    if (found.length >= count || one.id > to) break;
+    if (isWanted(one)) found.push(one);
+  }
+  return found;
+}
+
+/** What a consumer was given and has not acknowledged, after an id. */
+function history(
+  stream: Stream,
+  group: ByteString,
+  name: ByteString,
+  after: StreamId,
+  { count, wall }: { readonly count: number; readonly wall: number },
+): RespValue[] {
+  const isOwn = ({ id, consumer }: Pending): boolean => consumer === name && id > after;
+  return firstOf(stream.pendingFrom(group, after), ID_MAX, count, isOwn).flatMap((pending): RespValue[] => {
+    const { id, deliveries } = pending;
+    const entries = stream.range(id, id);
+    if (entries.length === 0) return [[idReply(id), NULL_ARRAY]];
+    stream.setPending(group, { ...pending, deliveredAt: wall, deliveries: deliveries + 1 });
+    return entries.map((entry) => entryReply(stream, entry));
+  });
+}
+
+function xreadgroup(call: Call, all: readonly Collection[]): RespValue {
+  const { args, data } = call;
+  const options = readOptionsOf(call);
+  const { groupAt, streamsAt, ids, count } = options;
+  const [group, consumer] = [call.text(groupAt), call.text(groupAt + 1)];
+  const streams = ids.map((id, at) => {
+    const stream = streamToWrite(all[at]!);
+    if (stream.group(group) === undefined)
+      noGroup(args[groupAt]!, args[streamsAt + at]!, ' in XREADGROUP with GROUP option');
+    const text = byteString(id);
+    if (text === '$') refuse(errorMeaningless);
+    if (text !== '>') strictIdOf(id);
+    return stream;
+  });
+  const wall = data.wall();
+  const found = streams.flatMap((stream, at): (readonly [RespValue, RespValue])[] => {
+    const isNew = byteString(ids[at]!) === '>';
+    if (!isNew) meet(stream, group, consumer, wall, false);
+    const entries = isNew
+      ? deliver(stream, group, consumer, { ...options, wall })
+      : history(stream, group, consumer, strictIdOf(ids[at]!), { count, wall });
+    return isNew && entries.length === 0 ? [] : [[args[streamsAt + at]!, entries]];
+  });
+  return streamsReply(call, found);
+}
+
+function xack({ args }: Call, stream: Stream): RespValue {
+  const group = byteString(args[2]!);
+  if (stream.group(group) === undefined) return 0;
+  const ids = args.slice(3).map((id) => strictIdOf(id));
+  return ids.filter((id) => stream.acknowledge(group, id)).length;
+}
+
+/** Since it was delivered, by a node whose clock may be ahead. */
+function idleOf({ deliveredAt }: Pick<Pending, 'deliveredAt'>, wall: number): number {
+  return Math.max(0, wall - deliveredAt);
+}
+
+function xpending({ args, data }: Call, values: Collection): RespValue {
+  const isWhole = args.length === 3;
+  if (!isWhole && (args.length < 6 || args.length > 9)) syntaxError();
+  const isIdle = !isWhole && isWord(args[3]!, 'IDLE');
+  const rest = isIdle ? args.slice(5) : args.slice(3);
+  const minIdle = isIdle ? clampedIntegerOf(args[4]!) : 0;
+  if (isIdle && rest.length < 3) syntaxError();
+  const count = isWhole ? 0 : Math.max(0, clampedIntegerOf(rest[2]!));
+  const [from, to] = isWhole ? [ID_MIN, ID_MAX] : [boundOf(rest[0]!, true), boundOf(rest[1]!, false)];
+  const stream = streamToRead(values);
+  const group = byteString(args[2]!);
+  if (stream.group(group) === undefined) noGroup(args[2]!, args[1]!);
+  if (isWhole) {
+    const pending = stream.pending(group);
+    if (pending.length === 0) return [0, null, null, NULL_ARRAY];
+    const byConsumer = Map.groupBy(pending, ({ consumer }) => consumer);
+    const counts = [...byConsumer]
+      .sort(([a], [b]) => (a < b ? -1 : 1))
+      .map(([name, own]): RespValue => [bytesOf(name), bytesOf(String(own.length))]);
+    return [pending.length, idReply(pending[0]!.id), idReply(pending.at(-1)!.id), counts];
+  }
+  const wall = data.wall();
+  const consumer = rest[3] === undefined ? undefined : byteString(rest[3]);
+  const isWanted = (one: Pending): boolean =>
+    idleOf(one, wall) >= minIdle && (consumer === undefined || one.consumer === consumer);
+  return firstOf(stream.pendingFrom(group, from), to, count, isWanted).map(
+    ({ id, consumer: own, deliveredAt, deliveries }) => [
+      idReply(id),
+      bytesOf(own),
+      idleOf({ deliveredAt }, wall),
+      deliveries,
+    ],
+  );
+}
+
+interface ClaimOptions {
+  deliveredAt: number;
+  deliveries: number | undefined;
+  isForced: boolean;
+  isBrief: boolean;
+  lastId: StreamId | undefined;
+}
+
+/** What XCLAIM has behind its ids. */
+function claimOptionsOf(args: readonly Uint8Array[], from: number, wall: number): ClaimOptions {
+  const options: ClaimOptions = {
+    ...{ deliveredAt: wall, deliveries: undefined, lastId: undefined },
+    ...{ isForced: false, isBrief: false },
+  };
+  for (let at = from; at < args.length; at++) {
+    const [arg, value] = [args[at]!, args[at + 1]];
+    if (isWord(arg, 'FORCE')) options.isForced = true;
+    else if (isWord(arg, 'JUSTID')) options.isBrief = true;
+    else if (isWord(arg, 'IDLE') && value !== undefined) {
+      options.deliveredAt =
+        wall - clampedIntegerOf(value, errorReply('ERR Invalid IDLE option argument for XCLAIM'));
+      at++;
+    } else if (isWord(arg, 'TIME') && value !== undefined) {
+      options.deliveredAt = clampedIntegerOf(
+        value,
+        errorReply('ERR Invalid TIME option argument for XCLAIM'),
+      );
+      at++;
+    } else if (isWord(arg, 'RETRYCOUNT') && value !== undefined) {
+      const error = errorReply('ERR Invalid RETRYCOUNT option argument for XCLAIM');
+      const deliveries = clampedIntegerOf(value, error);
+      options.deliveries = deliveries < 0 ? undefined : deliveries;
+      at++;
+    } else if (isWord(arg, 'LASTID') && value !== undefined) {
+      options.lastId = strictIdOf(value);
+      at++;
+    } else refuse(ErrorReply.ofLine(`ERR Unrecognized XCLAIM option '${byteString(arg)}'`));
+  }
+  // Nobody was given anything in the future, or before there were clocks.
+  if (options.deliveredAt < 0 || options.deliveredAt > wall) options.deliveredAt = wall;
+  return options;
+}
+
+/**
+ * Gives an entry to a consumer: all that have its id, if two sides of a partition made the same one.
+ * @returns nothing if the entry is gone: then it waits for nobody any more
+ */
+function claim(
+  stream: Stream,
+  group: ByteString,
+  { id, ...pending }: Pending,
+  isBrief: boolean,
+): RespValue[] {
+  const entries = stream.range(id, id);
+  if (entries.length === 0) {
+    stream.acknowledge(group, id);
+    return [];
+  }
+  stream.setPending(group, { id, ...pending });
+  return isBrief ? [idReply(id)] : entries.map((entry) => entryReply(stream, entry));
+}
+
+function xclaim({ args, data }: Call, stream: Stream): RespValue {
+  const [group, consumer] = [byteString(args[2]!), byteString(args[3]!)];
+  if (stream.group(group) === undefined) noGroup(args[2]!, args[1]!);
+  const minIdle = Math.max(0, clampedIntegerOf(args[4]!, errorIdle));
+  let end = 5;
+  while (end < args.length && parseId(byteString(args[end]!)) !== undefined) end++;
+  const ids = args.slice(5, end).map((id) => strictIdOf(id));
+  const wall = data.wall();
+  const options = claimOptionsOf(args, end, wall);
+  const known = stream.group(group)!;
+  if (options.lastId !== undefined && options.lastId > known.lastId)
+    stream.setGroup(group, { lastId: options.lastId, entriesRead: known.entriesRead });
+  const claimed: RespValue[] = [];
+  for (const id of ids) {
+    const before = stream.pendingOf(group, id);
+    const isThere = stream.range(id, id, 1).length > 0;
+    if (before === undefined && !(options.isForced && isThere)) continue;
+    if (before !== undefined && isThere && idleOf(before, wall) < minIdle) continue;
+    const deliveries = options.deliveries ?? (before?.deliveries ?? 1) + (options.isBrief ? 0 : 1);
+    const next = { id, consumer, deliveredAt: options.deliveredAt, deliveries };
+    claimed.push(...claim(stream, group, next, options.isBrief));
+  }
+  meet(stream, group, consumer, wall, claimed.length > 0);
+  return claimed;
+}
+
+function xautoclaim({ args, data }: Call, values: Collection): RespValue {
+  const minIdle = Math.max(0, clampedIntegerOf(args[4]!, errorAutoIdle));
+  const from = boundOf(args[5]!, true);
+  let count = claimedDefault;
+  let isBrief = false;
+  for (let at = 6; at < args.length; at++) {
+    if (isWord(args[at]!, 'COUNT') && args[at + 1] !== undefined) {
+      const given = integerOf(args[++at]!, errorCount);
+      count = given > 0 && given <= claimedMax ? Number(given) : refuse(errorCount);
+    } else if (isWord(args[at]!, 'JUSTID')) isBrief = true;
+    else syntaxError();
+  }
+  const stream = streamToWrite(values);
+  const [group, consumer] = [byteString(args[2]!), byteString(args[3]!)];
+  if (stream.group(group) === undefined) noGroup(args[2]!, args[1]!);
+  const wall = data.wall();
+  const claimed: RespValue[] = [];
+  const gone: RespValue[] = [];
+  let attempts = count * attemptsPerClaim;
+  let cursor = ID_MIN;
+  for (const before of stream.pendingFrom(group, from)) {
+    if (attempts-- === 0 || count === 0) {
+      cursor = before.id;
+      break;
+    }
+    const deliveries = before.deliveries + (isBrief ? 0 : 1);
+    const isThere = stream.range(before.id, before.id, 1).length > 0;
+    if (isThere && idleOf(before, wall) < minIdle) continue;
+    const next = { id: before.id, consumer, deliveredAt: wall, deliveries };
+    const replies = claim(stream, group, next, isBrief);
+    if (replies.length === 0) gone.push(idReply(before.id));
+    claimed.push(...replies);
+    count--;
+  }
+  meet(stream, group, consumer, wall, claimed.length > 0);
+  return [idReply(cursor), claimed, gone];
+}
+
+// XINFO.
+
+function infoStream(call: Call, stream: Stream): RespValue {
+  const { args } = call;
+  if (!stream.exists) refuse(ERROR_NO_KEY);
+  const isFull = args.length > 3;
+  if (isFull && (!isWord(args[3]!, 'FULL') || args.length === 5 || args.length > 6)) subcommandError(call);
+  if (args.length === 6 && !isWord(args[4]!, 'COUNT')) subcommandError(call);
+  const given = args.length === 6 ? clampedIntegerOf(args[5]!) : fullDefault;
+  const count = given > 0 ? given : given === 0 ? Number.POSITIVE_INFINITY : fullDefault;
+  const { lastId, maxDeletedId, entriesAdded } = stream.facts;
+  const { length, firstId } = stream;
+  const common: [RespValue, RespValue][] = [
+    ['length', length],
+    // Redis has its entries in a radix tree of blocks.
+    ['radix-tree-keys', length === 0 ? 0 : 1],
+    ['radix-tree-nodes', 2],
+    ['last-generated-id', idReply(lastId)],
+    ['max-deleted-entry-id', idReply(maxDeletedId)],
+    ['entries-added', entriesAdded],
+    ['recorded-first-entry-id', idReply(firstId)],
+  ];
+  const end = (isReverse: boolean): RespValue => {
+    const [entry] = stream.range(ID_MIN, ID_MAX, 1, isReverse);
+    return entry === undefined ? null : entryReply(stream, entry);
+  };
+  if (!isFull) {
+    const ends: [RespValue, RespValue][] = [
+      ['groups', stream.groups().length],
+      ['first-entry', end(false)],
+      ['last-entry', end(true)],
+    ];
+    return new MapReply([...common, ...ends]);
+  }
+  const entries = stream.range(ID_MIN, ID_MAX, count).map((entry) => entryReply(stream, entry));
+  const groups = stream.groups().map((name) => fullGroup(stream, name, count));
+  return new MapReply([...common, ['entries', entries], ['groups', groups]]);
+}
+
+function fullGroup(stream: Stream, name: ByteString, count: number): RespValue {
+  const group = stream.group(name)!;
+  const pending = stream.pending(name);
+  const byConsumer = Map.groupBy(pending, ({ consumer }) => consumer);
+  const consumers = stream.consumers(name).map((consumer) => {
+    const own = byConsumer.get(consumer) ?? [];
+    const { seenAt, activeAt } = stream.consumer(name, consumer)!;
+    const shown = own.slice(0, count);
+    return new MapReply([
+      ['name', bytesOf(consumer)],
+      ['seen-time', seenAt],
+      ['active-time', activeAt === 0 ? -1 : activeAt],
+      ['pel-count', own.length],
+      ['pending', shown.map(({ id, deliveredAt, deliveries }) => [idReply(id), deliveredAt, deliveries])],
+    ]);
+  });
+  const shown = pending.slice(0, count);
+  return new MapReply([
+    ['name', bytesOf(name)],
+    ['last-delivered-id', idReply(group.lastId)],
+    ['entries-read', group.entriesRead === READ_UNKNOWN ? null : group.entriesRead],
+    ['lag', lagOf(stream, group)],
+    ['pel-count', pending.length],
+    [
+      'pending',
+      shown.map(({ id, consumer, deliveredAt, deliveries }) => [
+        idReply(id),
+        bytesOf(consumer),
+        deliveredAt,
+        deliveries,
+      ]),
+    ],
+    ['consumers', consumers],
+  ]);
+}
+
+function infoGroups(_: Call, stream: Stream): RespValue {
+  if (!stream.exists) refuse(ERROR_NO_KEY);
+  return stream.groups().map((name) => {
+    const group = stream.group(name)!;
+    return new MapReply([
+      ['name', bytesOf(name)],
+      ['consumers', stream.consumers(name).length],
+      ['pending', stream.pendingCount(name)],
+      ['last-delivered-id', idReply(group.lastId)],
+      ['entries-read', group.entriesRead === READ_UNKNOWN ? null : group.entriesRead],
+      ['lag', lagOf(stream, group)],
+    ]);
+  });
+}
+
+function infoConsumers({ args, data }: Call, stream: Stream): RespValue {
+  if (!stream.exists) refuse(ERROR_NO_KEY);
+  const group = byteString(args[3]!);
+  if (stream.group(group) === undefined) noGroup(args[3]!, args[2]!, 'XGROUP');
+  const byConsumer = Map.groupBy(stream.pending(group), ({ consumer }) => consumer);
+  return stream.consumers(group).map((name) => {
+    const { seenAt, activeAt } = stream.consumer(group, name)!;
+    return new MapReply([
+      ['name', bytesOf(name)],
+      ['pending', byConsumer.get(name)?.length ?? 0],
+      ['idle', Math.max(0, data.wall() - seenAt)],
+      ['inactive', activeAt === 0 ? -1 : Math.max(0, data.wall() - activeAt)],
+    ]);
+  });
+}
+
+const onStream = (run: (call: Call, stream: Stream) => RespValue) =>
+  writing(KIND_STREAM, (call, values) => run(call, new Stream(values!)));
+const atStream = (run: (call: Call, stream: Stream) => RespValue) =>
+  reading(KIND_STREAM, (call, values) => run(call, new Stream(values!)));
+
+/** XREADGROUP without a wait. */
+export const READ_GROUP: Handler = writingAny((call, ...all) => xreadgroup(call, all));
+
+export const STREAM_GROUPS_HANDLERS: HandlerTable = {
+  'xgroup|create': writingAny((call, values) => create(call, values!)),
+  'xgroup|setid': writingAny((call, values) => setid(call, values!)),
+  'xgroup|createconsumer': ofGroup(createConsumer),
+  'xgroup|delconsumer': ofGroup(removeConsumer),
+  'xgroup|destroy': writing(KIND_STREAM, (call, values) => {
+    const stream = new Stream(values!);
+    if (!stream.exists) refuse(errorNoStream);
+    if (stream.group(call.text(3)) === undefined) return 0;
+    stream.removeGroup(call.text(3));
+    return 1;
+  }),
+  xack: onStream(xack),
+  xclaim: onStream(xclaim),
+  xautoclaim: writingAny((call, values) => xautoclaim(call, values!)),
+  xpending: readingAny((call, values) => xpending(call, values!)),
+  'xinfo|stream': atStream(infoStream),
+  'xinfo|groups': atStream(infoGroups),
+  'xinfo|consumers': atStream(infoConsumers),
+};

@@ -1,0 +1,34 @@
+/** How far a group is in a stream, counted in entries. That is not known where deleted ones stand between. */
+
+import { type Group, ID_MIN, READ_UNKNOWN, type Stream, type StreamId } from './data-model.ts';
+
+/** Whether entries after an id may have been deleted, so that they cannot be counted. */
+export function hasGaps(stream: Stream, from: StreamId): boolean {
+  const { maxDeletedId } = stream.facts;
+  return (
+    from <= maxDeletedId && maxDeletedId !== ID_MIN && stream.length > 0 && stream.firstId <= maxDeletedId
+  );
+}
+
+/** How many entries there ever were up to an id; `READ_UNKNOWN` where deleted ones stand between. */
+export function entriesUpTo(stream: Stream, id: StreamId): number {
+  const { entriesAdded, lastId, maxDeletedId } = stream.facts;
+  const { length, firstId } = stream;
+  if (entriesAdded === 0) return 0;
+  if (id === lastId || (length === 0 && id < lastId)) return entriesAdded;
+  if (id > lastId || (maxDeletedId !== ID_MIN && maxDeletedId >= firstId)) return READ_UNKNOWN;
+  if (id < firstId) return entriesAdded - length;
+  return id === firstId ? entriesAdded - length + 1 : READ_UNKNOWN;
+}
+
+/** How many entries a group has not read yet; null where that is not known. */
+export function lagOf(stream: Stream, { lastId, entriesRead }: Group): number | null {
+  const { entriesAdded, maxDeletedId } = stream.facts;
+  const { length, firstId } = stream;
+  if (entriesAdded === 0 || length === 0) return 0;
+  // Trimming removed entries that the group never read.
+  if (lastId < firstId && maxDeletedId < firstId) return length;
+  const isCounted = entriesRead !== READ_UNKNOWN && !hasGaps(stream, lastId);
+  const read = isCounted ? entriesRead : entriesUpTo(stream, lastId);
+  return read === READ_UNKNOWN ? null : entriesAdded - read;
+}

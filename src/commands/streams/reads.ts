@@ -1,0 +1,112 @@
+/**
+ * XREAD and XREADGROUP, which may wait for entries. To wait is to read again, without BLOCK (`src/commands/blocking/commands.ts`); `$` stands for the last id that
+ * there was when the command came.
+ */
+
+import { byteString, bytesOf } from '../../base/bytes.ts';
+import { ErrorReply, MapReply, type RespValue } from '../../resp/value.ts';
+import { block, perform } from '../blocking/commands.ts';
+import { expectFewKeys, expectFewRepeats } from '../core/collections.ts';
+import type { Call, Handler, HandlerTable } from '../core/command.ts';
+import { areOfOneSlot } from '../core/key-groups.ts';
+import { ERROR_WRONG_TYPE, gather } from '../core/node-requests.ts';
+import { readSnapshot } from '../core/snapshot.ts';
+import { READ, type ReadOptions, readOptionsOf, streamsReply } from './commands.ts';
+import { READ_GROUP } from './consumer-groups.ts';
+
+const newestWords = ['+', '-', 'COUNT', '1'].map(bytesOf);
+
+/**
+ * Carries out a command for each stream of a call, where that stream is: a large one is not to be brought here.
+ * @param commandOf undefined for a stream of which nothing is asked
+ */
+function askEach(
+  call: Call,
+  commandOf: (at: number) => readonly Uint8Array[] | undefined,
+  then: (replies: readonly RespValue[]) => void,
+): void {
+  gather<RespValue>(
+    call,
+    call.keys,
+    (_, at, done) => {
+      const command = commandOf(at);
+      if (command === undefined) done(undefined, null);
+      else perform(call, command, (reply) => done(undefined, reply));
+    },
+    then,
+  );
+}
+
+/** Gives `then` the ids from which on to read: what is to come is after the newest entry that there is. */
+function resolve(
+  call: Call,
+  { streamsAt, ids }: ReadOptions,
+  then: (ids: readonly Uint8Array[]) => void,
+): void {
+  const newestOf = (at: number): Uint8Array[] | undefined =>
+    byteString(ids[at]!) === '$'
+      ? [bytesOf('xrevrange'), call.args[streamsAt + at]!, ...newestWords]
+      : undefined;
+  askEach(call, newestOf, (replies) => {
+    // A key of another type is refused by the read.
+    const failure = replies.find(
+      (reply) => reply instanceof ErrorReply && reply.code !== ERROR_WRONG_TYPE.code,
+    );
+    const idOf = (id: Uint8Array, at: number): Uint8Array =>
+      Array.isArray(replies[at]) ? ((replies[at] as [Uint8Array][])[0]?.[0] ?? bytesOf('0')) : id;
+    if (failure !== undefined) call.reply(failure);
+    else then(ids.map(idOf));
+  });
+}
+
+/** XREAD without a wait. Streams of several slots are read each by itself. */
+function read(call: Call): void {
+  if (call.isInProgram || call.keys.length === 1) READ(call);
+  else if (areOfOneSlot(call.keys)) readSnapshot(call, READ);
+  else readEach(call);
+}
+
+function readEach(call: Call): void {
+  const { args } = call;
+  const { streamsAt, ids } = readOptionsOf(call);
+  const readOf = (at: number): Uint8Array[] => [...args.slice(0, streamsAt), args[streamsAt + at]!, ids[at]!];
+  askEach(call, readOf, (replies) => {
+    const found = replies.flatMap((reply) =>
+      reply instanceof MapReply ? reply.pairs : Array.isArray(reply) ? (reply as MapReply['pairs']) : [],
+    );
+    call.reply(replies.find((reply) => reply instanceof ErrorReply) ?? streamsReply(call, found));
+  });
+}
+
+/** The command without BLOCK and ids, its options in one order. */
+function plainOf({ args }: Call, { count, noAck, groupAt, streamsAt, ids }: ReadOptions): Uint8Array[] {
+  return [
+    args[0]!,
+    ...(groupAt === 0 ? [] : args.slice(groupAt - 1, groupAt + 2)),
+    ...(Number.isFinite(count) ? ['COUNT', String(count)].map(bytesOf) : []),
+    ...(noAck ? [bytesOf('NOACK')] : []),
+    ...args.slice(streamsAt - 1, -ids.length),
+  ];
+}
+
+function waiting(plain: Handler): Handler {
+  return (call) => {
+    const options = readOptionsOf(call);
+    expectFewKeys(call);
+    expectFewRepeats(call);
+    const { timeoutMs, groupAt, ids } = options;
+    if (timeoutMs === undefined) {
+      plain(call);
+      return;
+    }
+    const wait = (known: readonly Uint8Array[]): void =>
+      block(call, { trials: [[...plainOf(call, options), ...known]], keys: call.keys, timeout: timeoutMs });
+    if (groupAt === 0) resolve(call, options, wait);
+    else wait(ids);
+  };
+}
+
+export const STREAM_READS_HANDLERS: HandlerTable = {
+  xread: waiting(read),
+  xreadgroup: waiting(READ_GROUP),
+};

@@ -1,0 +1,130 @@
+/**
+ * LCS: the longest sequence of bytes that two strings have in common, with gaps, and where it stands in each. Of several as long the one is
+ * told that Redis tells.
+ */
+
+import type { CodedError } from '../../base/errors.ts';
+import { MapReply, type RespValue } from '../../resp/value.ts';
+import { KIND_STRING, type Row, rowKind, rowValue } from '../../rows/row.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+import { CommandError, errorReply } from '../core/error-replies.ts';
+import { gather } from '../core/node-requests.ts';
+
+const errorKind = errorReply('ERR The specified keys must contain string values');
+const errorBoth = errorReply('ERR If you want both the length and indexes, please just use IDX.');
+const cellsMax = 32 * 1024 * 1024;
+const errorTooLong = errorReply(
+  `ERR the strings are too long for LCS: their lengths may multiply to ${cellsMax}, 5792 each`,
+);
+const noBytes = new Uint8Array(0);
+
+/** A part that both have without a gap. */
+interface Match {
+  /** Where it begins in each. */
+  readonly a: number;
+  readonly b: number;
+  readonly length: number;
+}
+
+interface Options {
+  isLength: boolean;
+  isIndex: boolean;
+  hasLengths: boolean;
+  lengthMin: number;
+}
+
+function optionsOf(args: readonly Uint8Array[]): Options {
+  const options: Options = { isLength: false, isIndex: false, hasLengths: false, lengthMin: 0 };
+  for (let at = 3; at < args.length; at++) {
+    const word = args[at]!;
+    if (isWord(word, 'IDX')) options.isIndex = true;
+    else if (isWord(word, 'LEN')) options.isLength = true;
+    else if (isWord(word, 'WITHMATCHLEN')) options.hasLengths = true;
+    else if (isWord(word, 'MINMATCHLEN') && at + 1 < args.length)
+      options.lengthMin = clampedIntegerOf(args[++at]!);
+    else syntaxError();
+  }
+  if (options.isLength && options.isIndex) refuse(errorBoth);
+  return options;
+}
+
+/** The matches from the last to the first. */
+function matchesOf(a: Uint8Array, b: Uint8Array): Match[] {
+  const width = b.length + 1;
+  // How long the sequence is of the first so many bytes of each: below 5793, since a longer one needs more cells.
+  const lengths = new Uint16Array((a.length + 1) * width);
+  for (let i = 1; i <= a.length; i++) {
+    const byte = a[i - 1]!;
+    for (let at = i * width + 1, j = 0; j < b.length; j++, at++)
+      lengths[at] =
+        byte === b[j] ? lengths[at - width - 1]! + 1 : Math.max(lengths[at - width]!, lengths[at - 1]!);
+  }
+  const matches: Match[] = [];
+  for (let i = a.length, j = b.length; i > 0 && j > 0; ) {
+    const end = i;
+    while (i > 0 && j > 0 && a[i - 1] === b[j - 1]) {
+      i--;
+      j--;
+    }
+    if (i < end) matches.push({ a: i, b: j, length: end - i });
+    else if (lengths[(i - 1) * width + j]! > lengths[i * width + j - 1]!) i--;
+    else j--;
+  }
+  return matches;
+}
+
+function replyOf(a: Uint8Array, b: Uint8Array, options: Options): RespValue {
+  if ((a.length + 1) * (b.length + 1) > cellsMax) refuse(errorTooLong);
+  const matches = matchesOf(a, b);
+  const total = matches.reduce((sum, { length }) => sum + length, 0);
+  if (options.isLength) return total;
+  if (!options.isIndex) {
+    const common = new Uint8Array(total);
+    let end = total;
+    for (const { a: from, length } of matches) {
+      end -= length;
+      common.set(a.subarray(from, from + length), end);
+    }
+    return common;
+  }
+  const shown = matches
+    .filter(({ length }) => length >= options.lengthMin)
+    .map(
+      ({ a: inA, b: inB, length }): RespValue => [
+        [inA, inA + length - 1],
+        [inB, inB + length - 1],
+        ...(options.hasLengths ? [length] : []),
+      ],
+    );
+  return new MapReply([
+    ['matches', shown],
+    ['len', total],
+  ]);
+}
+
+function lcs(call: Call): void {
+  const { args, data, keys, requestOptions } = call;
+  const ask = (
+    key: string,
+    _: number,
+    done: (error: CodedError | undefined, row: Row | undefined) => void,
+  ): void => data.read(key, requestOptions, done);
+  gather<Row | undefined>(call, keys, ask, (rows) => {
+    if (rows.some((row) => row !== undefined && rowKind(row) !== KIND_STRING)) {
+      call.reply(errorKind);
+      return;
+    }
+    const [a, b] = rows.map((row) => (row === undefined ? noBytes : rowValue(row)));
+    let reply: RespValue;
+    try {
+      reply = replyOf(a!, b!, optionsOf(args));
+    } catch (error) {
+      if (!(error instanceof CommandError)) throw error;
+      reply = error.reply;
+    }
+    call.reply(reply);
+  });
+}
+
+export const LCS_HANDLERS: HandlerTable = { lcs };

@@ -1,0 +1,327 @@
+/**
+ * MULTI, EXEC, DISCARD, WATCH and UNWATCH.
+ *
+ * What stands between MULTI and EXEC is queued by the dispatcher. EXEC sends the commands of each slot to its coordinator as one
+ * program (`src/commands/operations.ts`), which carries them out as a whole, and puts the replies in order. A command whose keys lie in
+ * several slots, or that concerns all keys, is carried out as if it stood alone, after all before it and before all after
+ * it: so `MSET` and the like work in the transactions that libraries make of every pipeline. Commands that ask for no data are carried
+ * out last.
+ *
+ * With WATCH a transaction is all or nothing, so its keys and those that are watched must lie in one slot.
+ */
+
+import type { ByteString } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
+import { isSamePolicy } from '../../coordinator/policy.ts';
+import type { Versions } from '../../node/api/api.ts';
+import { NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
+import { slotOf } from '../../ring/slots.ts';
+import { refusalInTransaction } from '../acl/permission.ts';
+import { refuse } from '../core/arguments.ts';
+import { Call, type CallRunner, type CommandLookup, type HandlerTable } from '../core/command.ts';
+import { CommandError, errorReply, replyOfError } from '../core/error-replies.ts';
+import { policyOf } from '../core/key-groups.ts';
+import { gather } from '../core/node-requests.ts';
+import { publishAll, publishedOf } from '../core/outbox.ts';
+import type { QueuedCommand } from '../core/queued-commands.ts';
+import { bringSources, rightsOf } from '../scripting/commands.ts';
+import { decodeReplies, EXEC_PROGRAM, encodeTransaction, type WatchedKey } from './codec.ts';
+
+const errorNested = errorReply('ERR MULTI calls can not be nested');
+const errorWatchInside = errorReply('ERR WATCH inside MULTI is not allowed');
+const errorNoExec = errorReply('ERR EXEC without MULTI');
+const errorNoDiscard = errorReply('ERR DISCARD without MULTI');
+const errorSpoilt = errorReply('EXECABORT Transaction discarded because of previous errors.');
+const errorCrossSlot = errorReply(
+  'CROSSSLOT the keys of a transaction with WATCH must lie in one slot; nothing was done; give them a common {tag}, as in {user7}:cart and {user7}:total',
+);
+
+function multi(call: Call): void {
+  if (call.session.queued !== undefined) refuse(errorNested);
+  call.session.beginTransaction();
+  call.reply(OK);
+}
+
+function discard(call: Call): void {
+  const { session } = call;
+  if (session.queued === undefined) refuse(errorNoDiscard);
+  session.endTransaction();
+  call.reply(OK);
+}
+
+function watch(call: Call): void {
+  const { session, keys } = call;
+  if (session.queued !== undefined) refuse(errorWatchInside);
+  const first = session.watched.keys().next().value ?? call.key;
+  if (keys.some((key) => slotOf(key) !== slotOf(first))) refuse(errorCrossSlot);
+  gather<Versions | undefined>(
+    call,
+    keys,
+    (key, _, done) => call.data.readVersions(key, call.requestOptions, done),
+    (seen) => {
+      for (const [index, key] of keys.entries()) {
+        // What was watched before stays as it was seen then.
+        if (session.watched.has(key)) continue;
+        const { context, versions } = seen[index]!;
+        session.watched.set(key, { key, context, isThere: versions.length > 0 });
+      }
+      call.reply(OK);
+    },
+  );
+}
+
+function unwatch(call: Call): void {
+  call.session.watched.clear();
+  call.reply(OK);
+}
+
+function exec(call: Call): void {
+  const { session } = call;
+  const { queued } = session;
+  if (queued === undefined) refuse(errorNoExec);
+  const watched = [...session.watched.values()];
+  session.endTransaction();
+  if (queued.isSpoilt) refuse(errorSpoilt);
+  new Execution(call, queued.list, watched).start();
+}
+
+/** Where a queued command is carried out. */
+type Place = 'slot' | 'everywhere' | 'here';
+
+function placeOf(table: CommandLookup, { index, keys }: QueuedCommand): Place {
+  if (!table.all[index]!.takesPolicy) return 'here';
+  const slot = keys.length === 0 ? -1 : slotOf(keys[0]!);
+  return slot >= 0 && keys.every((key) => slotOf(key) === slot) ? 'slot' : 'everywhere';
+}
+
+class Execution {
+  readonly #call: Call;
+  readonly #queued: readonly QueuedCommand[];
+  /** What is sent of them to other nodes. */
+  #commands: readonly (readonly Uint8Array[])[] = [];
+  readonly #watched: readonly WatchedKey[];
+  readonly #replies: RespValue[];
+  #at = 0;
+  /** Places in the queue of the commands of each slot that are to be sent next. */
+  #bySlot: Map<number, number[]> = new Map();
+  /** The same of those that ask for no data. */
+  readonly #here: number[] = [];
+  /** Something was carried out: a failure later on is told for the commands it is of. */
+  #isBegun = false;
+  /** What is next may be answered at once: `#advance`, and not the stack, goes on then. */
+  #isAdvancing = false;
+  #isHeld = false;
+
+  constructor(call: Call, queued: readonly QueuedCommand[], watched: readonly WatchedKey[]) {
+    this.#call = call;
+    this.#queued = queued;
+    this.#watched = watched;
+    this.#replies = new Array(queued.length).fill(null);
+  }
+
+  start(): void {
+    const [first] = this.#watched;
+    if (first !== undefined) {
+      const slot = slotOf(first.key);
+      const isOther = (queued: QueuedCommand): boolean => {
+        const place = placeOf(this.#call.context.table, queued);
+        return place === 'everywhere' || (place === 'slot' && slotOf(queued.keys[0]!) !== slot);
+      };
+      if (this.#queued.some(isOther)) refuse(errorCrossSlot);
+      this.#bySlot.set(slot, []);
+    }
+    bringSources(this.#call, this.#queued, (commands) => {
+      this.#commands = commands;
+      this.#goOn();
+    });
+  }
+
+  #goOn(): void {
+    this.#isHeld = false;
+    if (this.#isAdvancing) return;
+    this.#isAdvancing = true;
+    while (!this.#isHeld) {
+      this.#isHeld = true;
+      this.#advance();
+    }
+    this.#isAdvancing = false;
+  }
+
+  /** Gathers commands by their slots up to one that has to wait for them, and begins what is next. */
+  #advance(): void {
+    for (; this.#at < this.#queued.length; this.#at++) {
+      const queued = this.#queued[this.#at]!;
+      const refusal = refusalInTransaction(this.#call, queued.args);
+      if (refusal !== undefined) {
+        this.#replies[this.#at] = refusal;
+        continue;
+      }
+      const place = placeOf(this.#call.context.table, queued);
+      if (place === 'here') this.#here.push(this.#at);
+      else if (place === 'slot') {
+        const slot = slotOf(queued.keys[0]!);
+        const known = this.#bySlot.get(slot);
+        if (known === undefined) this.#bySlot.set(slot, [this.#at]);
+        else known.push(this.#at);
+      } else {
+        if (this.#bySlot.size === 0) this.#alone(this.#at++);
+        else this.#sendSlots();
+        return;
+      }
+    }
+    const at = this.#bySlot.size > 0 ? undefined : this.#here.shift();
+    if (this.#bySlot.size > 0) this.#sendSlots();
+    else if (at !== undefined) this.#alone(at);
+    else this.#end();
+  }
+
+  #end(): void {
+    const { context, session } = this.#call;
+    for (const [at, { index, args }] of this.#queued.entries()) {
+      context.audit?.note(session.asker, context.table.all[index]!, args, this.#replies[at]);
+    }
+    this.#call.reply(this.#replies);
+  }
+
+  #sendSlots(): void {
+    const parts = [...this.#bySlot.values()];
+    this.#bySlot = new Map();
+    const isWhole = parts.length === 1 && !this.#isBegun && this.#at === this.#queued.length;
+    let waiting = parts.length;
+    let failure: CodedError | undefined;
+    let isChanged = false;
+    for (const part of parts) {
+      this.#send(part, (error, isUnchanged) => {
+        failure ??= error;
+        if (!isUnchanged) isChanged = true;
+        if (--waiting > 0) return;
+        if (isChanged) this.#call.reply(NULL_ARRAY);
+        else if (failure !== undefined && isWhole) this.#call.fail(failure);
+        else {
+          this.#isBegun = true;
+          this.#goOn();
+        }
+      });
+    }
+  }
+
+  /** Sends the commands of one slot to its coordinator. */
+  #send(part: readonly number[], done: (error: CodedError | undefined, isUnchanged: boolean) => void): void {
+    const { context, data, requestOptions, session } = this.#call;
+    const watched = this.#watched.map(({ key }) => ({ keys: [key] }));
+    const key = routingKeyOf(this.#call, [...watched, ...part.map((at) => this.#queued[at]!)]);
+    const commands = part.map((at) => this.#commands[at]!);
+    for (const at of part) context.statistics.countCall(this.#queued[at]!.index);
+    const { database, protocol } = session;
+    const { eventClasses } = data;
+    const rest = { protocol, eventClasses, rights: rightsOf(session), commands };
+    const args = encodeTransaction({ database, watched: this.#watched, ...rest });
+    data.update(key, EXEC_PROGRAM, args, requestOptions, (error, reply, progress) => {
+      if (progress !== undefined) session.noteWrite(progress);
+      if (error !== undefined) {
+        for (const at of part) this.#replies[at] = replyOfError(error);
+        done(error, true);
+        return;
+      }
+      const replies = reply === null ? [] : decodeReplies(reply);
+      for (const [index, at] of part.entries()) this.#replies[at] = replies[index] ?? null;
+      const published = replies.slice(part.length).map(publishedOf);
+      publishAll(this.#call.node, published, () => done(undefined, reply !== null));
+    });
+  }
+
+  /** Carries out one command as if it stood alone. */
+  #alone(at: number): void {
+    const { context, data, session, requestOptions } = this.#call;
+    const { index, args, keys } = this.#queued[at]!;
+    const command = context.table.all[index]!;
+    this.#isBegun = true;
+    context.statistics.countCall(index);
+    const finish = (call: Call, reply: RespValue | undefined): void => {
+      call.replied = true;
+      this.#replies[at] = reply ?? null;
+      this.#goOn();
+    };
+    const runner: CallRunner = { context, data, finish, run: () => {} };
+    const call = new Call(runner, session, command, args, keys, requestOptions, () => {});
+    try {
+      command.handler!(call);
+    } catch (error) {
+      if (call.replied || !(error instanceof CommandError)) throw error;
+      call.reply(error.reply);
+    }
+  }
+}
+
+/** Sends the commands of calls on keys of one slot to its coordinator as one program. `done` gets a reply for each, or the error. */
+export function sendProgram(
+  calls: readonly Call[],
+  done: (error: CodedError | undefined, replies: readonly RespValue[]) => void,
+): void {
+  const [first] = calls as [Call];
+  const { data, requestOptions, session, node } = first;
+  const send = (commands: readonly (readonly Uint8Array[])[]): void => {
+    const { database, protocol } = session;
+    const { eventClasses } = data;
+    const rights = rightsOf(session);
+    const args = encodeTransaction({ database, watched: [], protocol, eventClasses, rights, commands });
+    data.update(routingKeyOf(first, calls), EXEC_PROGRAM, args, requestOptions, (error, reply, progress) => {
+      if (progress !== undefined) session.noteWrite(progress);
+      const replies = error === undefined ? decodeReplies(reply) : [];
+      if (replies.length > calls.length)
+        publishAll(node, replies.slice(calls.length).map(publishedOf), () => {});
+      done(error, replies);
+    });
+  };
+  if (calls.some(({ command }) => command.spec.group === 'scripting')) {
+    const queued = calls.map(({ command, args, keys }) => ({ index: command.index, args, keys }));
+    bringSources(first, queued, send);
+  } else send(calls.map(({ args }) => args));
+}
+
+/**
+ * The key that a program is addressed to. Its coordinator is sent only the policy of that key, and applies it to all keys if it differs
+ * from the key's own. So under `DURE.WITH` or `DURE.CONSISTENCY` it must be a key whose policy the override changes.
+ */
+function routingKeyOf(call: Call, commands: readonly Pick<Call, 'keys'>[]): ByteString {
+  if (call.requestOptions.policy !== undefined) {
+    for (const { keys } of commands) {
+      const changed = keys.find((key) => !isSamePolicy(policyOf(call, key), call.node.policyOf(key)));
+      if (changed !== undefined) return changed;
+    }
+  }
+  return commands[0]!.keys[0]!;
+}
+
+/** Carries out the commands of several calls as one program, on keys of one slot, and answers each. @param then called afterwards */
+export function performTogether(calls: readonly Call[], then: () => void = () => {}): void {
+  sendProgram(calls, (error, replies) => {
+    if (error?.code === 'invalid' && calls.length > 1) {
+      performInTurn(calls, then);
+      return;
+    }
+    for (let at = 0; at < calls.length; at++) {
+      if (error !== undefined) calls[at]!.fail(error);
+      else calls[at]!.reply(replies[at]!);
+    }
+    then();
+  });
+}
+
+/** Nothing was written, as one of them cannot be carried out, or not with the others: that is no reason to refuse them all. */
+function performInTurn([call, ...others]: readonly Call[], then: () => void): void {
+  if (call === undefined) then();
+  else performTogether([call], () => performInTurn(others, then));
+}
+
+export const TRANSACTIONS_HANDLERS: HandlerTable = { multi, exec, discard, watch, unwatch };
+
+/** What is not queued between MULTI and EXEC, but carried out at once. */
+export const NOT_QUEUED: ReadonlySet<string> = new Set([
+  'multi',
+  'exec',
+  'discard',
+  'watch',
+  'reset',
+  'quit',
+]);

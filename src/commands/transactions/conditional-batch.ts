@@ -1,0 +1,350 @@
+/**
+ * Steps on keys of one slot, carried out as a whole if what they expect is so: what DURE.TRANSACT, `POST /v1/transactions`
+ * and an embedded node ask for. MULTI and EXEC carry out commands whatever those reply; here one step that cannot be done
+ * is the end of all.
+ *
+ * | Step             | Expects, or does                                                       | Result        |
+ * |------------------|------------------------------------------------------------------------|---------------|
+ * | `EXISTS`         | there is a value                                                       | null          |
+ * | `ABSENT`         | there is none                                                          | null          |
+ * | `VERSION` context| nobody wrote since a read gave this causal context                     | null          |
+ * | `VALUE` bytes    | the value is this one                                                  | null          |
+ * | `GET`            | reads                                                                  | value or null |
+ * | `SET` value      | writes                                                                 | null          |
+ * | `PEXPIRE` ms     | lets the value, if there is one, live so long from now                 | null          |
+ * | `DEL`            | deletes                                                                | null          |
+ * | `INCRBY` number  | adds to a whole number of 64 bits, 0 where there is none                | the sum       |
+ * | `COMMAND` words  | a command on a collection: its name and its arguments but for the key  | its reply     |
+ *
+ * What steps expect is looked up first, in what was there before all of them; the others then go in their order, and each sees what
+ * those before it did. The steps are part of the protocol between nodes: change them only by adding.
+ */
+
+import { BYTES_EMPTY, type ByteString, byteString, bytesOf, equalBytes, utf8Text } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import { unpackWords } from '../../base/packed-words.ts';
+import { isSerial, type Policy } from '../../coordinator/policy.ts';
+import { policyText } from '../../coordinator/policy-text.ts';
+import type {
+  KeysView,
+  NodeApi,
+  Program,
+  RequestOptions,
+  UpdateReply,
+  WriteProgress,
+} from '../../node/api/api.ts';
+import { UpdateError } from '../../node/api/api.ts';
+import { ErrorReply, type RespValue } from '../../resp/value.ts';
+import { slotOf } from '../../ring/slots.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
+import { EXPIRE_AT_MAX } from '../core/arguments.ts';
+import { TRANSACTION_BYTES_MAX } from '../core/queued-commands.ts';
+import { UPDATES } from '../strings/updates.ts';
+
+/** The name of the program. */
+export const TRANSACT_PROGRAM = 'transact';
+
+export const STEP_WORDS = [
+  'EXISTS',
+  'ABSENT',
+  'VERSION',
+  'VALUE',
+  'GET',
+  'SET',
+  'PEXPIRE',
+  'DEL',
+  'INCRBY',
+  'COMMAND',
+] as const;
+export type StepWord = (typeof STEP_WORDS)[number];
+
+export interface Step {
+  readonly key: ByteString;
+  readonly word: StepWord;
+  /** Empty for a step that needs none. */
+  readonly argument: Uint8Array;
+}
+
+export type StepResult = Uint8Array | bigint | null;
+
+export interface Transacted {
+  /**
+   * Places of the steps that found something else than they expect, or of the one that could not be done (a GET or INCRBY of
+   * something else). Empty: all is done; else nothing is.
+   */
+  readonly failed: readonly number[];
+  /** One a step, if all is done. */
+  readonly results: readonly StepResult[];
+}
+
+/** What the words of a COMMAND begin with: commands of one key that are answered with a number, a value or nothing. */
+export const COLLECTION_COMMANDS: ReadonlySet<string> = new Set([
+  ...['HSET', 'HDEL', 'RPUSH', 'LPUSH', 'LPOP', 'RPOP', 'LREM', 'SADD', 'SREM', 'ZADD', 'ZREM', 'XADD'],
+]);
+
+/** Carries out a command on keys of a view. @param args its name, the key as it is stored, and the others */
+export type CommandRunner = (
+  view: KeysView,
+  args: readonly Uint8Array[],
+) => { readonly reply: RespValue; readonly events: readonly UpdateReply[] };
+
+/** Values that one transaction may give back, bytes. */
+const resultBytesMax = 8 * 1024 * 1024;
+
+function encodeSteps(steps: readonly Step[]): readonly Uint8Array[] {
+  return steps.flatMap(({ key, word, argument }) => [bytesOf(key), bytesOf(word), argument]);
+}
+
+function decodeSteps(args: readonly Uint8Array[]): readonly Step[] {
+  const steps: Step[] = [];
+  for (let at = 0; at + 2 < args.length; at += 3) {
+    const word = byteString(args[at + 1]!);
+    const known = STEP_WORDS.find((each) => each === word);
+    if (known === undefined) {
+      const message = `this node does not know the step ${word} of a transaction; nothing was written`;
+      throw new CodedError('unsupported', 'fail', message);
+    }
+    steps.push({ key: byteString(args[at]!), word: known, argument: args[at + 2]! });
+  }
+  return steps;
+}
+
+/** Also of a key with several siblings, which no one value can be read of under some policies. */
+function isThere(view: KeysView, key: ByteString): boolean {
+  return view.versions(key).versions.length > 0;
+}
+
+/** Whether a key was, before the transaction, as a step expects; true for one that expects nothing. */
+function isMet(view: KeysView, { key, word, argument }: Step): boolean {
+  switch (word) {
+    case 'EXISTS':
+      return isThere(view, key);
+    case 'ABSENT':
+      return !isThere(view, key);
+    case 'VERSION':
+      // The context of a value that no reader was shown yet is empty.
+      return argument.length > 0 && equalBytes(view.versions(key).context, argument);
+    case 'VALUE': {
+      const current = view.get(key);
+      return current?.kind === KIND_STRING && equalBytes(current.value, argument);
+    }
+    default:
+      return true;
+  }
+}
+
+/** What a transaction makes of a key. */
+interface Drafted {
+  readonly body: RowBody | undefined;
+  /** See `KeysView.put`. */
+  readonly isNew: boolean;
+}
+
+/** How the events of steps are called. */
+const events: Partial<Readonly<Record<StepWord, string>>> = {
+  SET: 'set',
+  PEXPIRE: 'expire',
+  DEL: 'del',
+  INCRBY: 'incrby',
+};
+
+/** The keys as the steps so far left them: written only when the last one is done. */
+class Draft {
+  readonly #view: KeysView;
+  /** What happened to keys: the key, then the name of the event. */
+  readonly events: UpdateReply[] = [];
+  readonly #drafted: Map<ByteString, Drafted> = new Map();
+  readonly #perform: CommandRunner;
+  /** Collections that were changed, which is done in place, and how many changes they had before. */
+  readonly #opened: { readonly collection: Collection; readonly changes: number }[] = [];
+
+  constructor(view: KeysView, perform: CommandRunner) {
+    this.#view = view;
+    this.#perform = perform;
+  }
+
+  /** Takes back what was done to collections. */
+  undo(): void {
+    for (const { collection, changes } of this.#opened.reverse()) collection.rollBack(changes);
+  }
+
+  #command(key: ByteString, words: readonly Uint8Array[]): StepResult | undefined {
+    // What was put is written at the end, over whatever was done in place.
+    if (this.#drafted.has(key)) return undefined;
+    const collection = this.#view.collection(key);
+    this.#opened.push({ collection, changes: collection.changes });
+    const { reply, events: told } = this.#perform(this.#view, [words[0]!, bytesOf(key), ...words.slice(1)]);
+    if (reply instanceof ErrorReply) return undefined;
+    this.events.push(...told);
+    if (reply instanceof Uint8Array) return reply;
+    return typeof reply === 'number' || typeof reply === 'bigint' ? BigInt(reply) : null;
+  }
+
+  #get(key: ByteString): RowBody | undefined {
+    const drafted = this.#drafted.get(key);
+    return drafted === undefined ? this.#view.get(key) : drafted.body;
+  }
+
+  /** Notes what a step is about to do to its key, if others are to hear of it. */
+  note({ key, word }: Step): void {
+    const event = events[word];
+    if (event === undefined) return;
+    const drafted = this.#drafted.get(key);
+    const wasThere = drafted === undefined ? isThere(this.#view, key) : drafted.body !== undefined;
+    if (wasThere) this.events.push(bytesOf(key), event);
+    else if (word === 'SET' || word === 'INCRBY') this.events.push(bytesOf(key), 'new', bytesOf(key), event);
+  }
+
+  /** Goes on from what is there. */
+  #change(key: ByteString, body: RowBody): void {
+    this.#drafted.set(key, { body, isNew: this.#drafted.get(key)?.isNew === true });
+  }
+
+  /** @returns undefined if it cannot be done */
+  carryOut({ key, word, argument }: Step): StepResult | undefined {
+    switch (word) {
+      case 'GET': {
+        const current = this.#get(key);
+        if (current === undefined) return null;
+        return current.kind === KIND_STRING ? current.value : undefined;
+      }
+      case 'SET':
+        this.#drafted.set(key, { body: { kind: KIND_STRING, value: argument, expireAt: 0 }, isNew: true });
+        return null;
+      case 'PEXPIRE': {
+        const current = this.#get(key);
+        const expireAt = Math.min(this.#view.wall + Number(byteString(argument)), EXPIRE_AT_MAX);
+        if (current !== undefined) this.#change(key, { ...current, expireAt });
+        return null;
+      }
+      case 'DEL':
+        this.#drafted.set(key, { body: undefined, isNew: true });
+        return null;
+      case 'INCRBY': {
+        const context = { key, wall: this.#view.wall, contextOf: () => this.#view.versions(key).context };
+        const { reply, body } = UPDATES.get('incr')!(this.#get(key), [argument], context);
+        if (reply instanceof UpdateError || body === undefined) return undefined;
+        this.#change(key, body);
+        return reply as bigint;
+      }
+      case 'COMMAND':
+        return this.#command(key, unpackWords(argument));
+      default:
+        return null;
+    }
+  }
+
+  write(): void {
+    for (const [key, { body, isNew }] of this.#drafted) {
+      if (body !== undefined) this.#view.put(key, body, isNew);
+      else this.#view.put(key, isThere(this.#view, key) ? BODY_TOMBSTONE : BODY_DELETE_UNSEEN, true);
+    }
+  }
+}
+
+/** Replies the places of what failed, the results, and the events of keys if an argument more than the steps asks for them. */
+export const transactProgram = (perform: CommandRunner): Program => ({
+  keysOf: (args) => [...new Set(decodeSteps(args).map(({ key }) => key))],
+  run(view, args): UpdateReply {
+    const steps = decodeSteps(args);
+    const unmet = steps.flatMap((step, at) => (isMet(view, step) ? [] : [at]));
+    if (unmet.length > 0) return [unmet, []];
+    const draft = new Draft(view, perform);
+    const isHeard = args.length % 3 === 1;
+    const results: StepResult[] = [];
+    let bytes = 0;
+    for (const [at, step] of steps.entries()) {
+      if (isHeard) draft.note(step);
+      const result = draft.carryOut(step);
+      if (result === undefined) {
+        draft.undo();
+        return [[at], []];
+      }
+      if (result instanceof Uint8Array) bytes += result.length;
+      results.push(result);
+    }
+    if (bytes > resultBytesMax) {
+      const message = `the values that a transaction reads are ${bytes} bytes together and the limit is ${resultBytesMax}`;
+      throw new CodedError('invalid', 'fail', `${message}; nothing was written`);
+    }
+    draft.write();
+    return [[], results, draft.events];
+  },
+});
+
+type Reply = readonly [readonly number[], readonly StepResult[], (readonly (Uint8Array | string)[])?];
+
+type TransactDone = (
+  error: CodedError | undefined,
+  transacted: Transacted | undefined,
+  progress: WriteProgress | undefined,
+) => void;
+
+/**
+ * Asks a node to carry out steps.
+ * @param steps at least one
+ */
+export function transact(
+  node: Pick<NodeApi, 'update' | 'policyOf' | 'replicas' | 'eventClasses' | 'tell'>,
+  steps: readonly Step[],
+  options: RequestOptions,
+  done: TransactDone,
+): void {
+  const args = [...encodeSteps(steps), ...(node.eventClasses === 0 ? [] : [BYTES_EMPTY])];
+  const refusal = refusalOf(node, steps, args, options);
+  if (refusal !== undefined) {
+    done(refusal, undefined, undefined);
+    return;
+  }
+  node.update(steps[0]!.key, TRANSACT_PROGRAM, args, options, (error, reply, progress) => {
+    if (error !== undefined) done(error, undefined, undefined);
+    else {
+      const [failed, results, heard = []] = reply as Reply;
+      for (let at = 0; at < heard.length; at += 2) {
+        node.tell(byteString(heard[at] as Uint8Array), heard[at + 1] as string);
+      }
+      done(undefined, { failed, results }, progress);
+    }
+  });
+}
+
+/** Why steps cannot be one transaction, or undefined. */
+function refusalOf(
+  node: Pick<NodeApi, 'policyOf' | 'replicas'>,
+  steps: readonly Step[],
+  args: readonly Uint8Array[],
+  { policy }: RequestOptions,
+): CodedError | undefined {
+  const first = steps[0]!.key;
+  const bytes = args.reduce((sum, { length }) => sum + length + 4, 0);
+  if (bytes > TRANSACTION_BYTES_MAX) {
+    return refused(`a transaction may have ${TRANSACTION_BYTES_MAX} bytes of keys and values`);
+  }
+  const slot = slotOf(first);
+  const stray = steps.find(({ key }) => slotOf(key) !== slot);
+  if (stray !== undefined) {
+    return refused(
+      `the keys of a transaction must lie in one slot, and ${quoted(first)} and ${quoted(stray.key)} do not: give them a common {tag}, as in {user7}:cart and {user7}:total`,
+    );
+  }
+  if (policy !== undefined) return undefined;
+  const { replicas } = node;
+  const isLed = (own: Policy): boolean => isSerial(own, replicas);
+  const own = node.policyOf(first);
+  const other = steps.find(({ key }) => isLed(node.policyOf(key)) !== isLed(own));
+  if (other === undefined) return undefined;
+  const [one, two] = [own, node.policyOf(other.key)].map((each) => policyText(each, replicas));
+  return refused(
+    `a transaction is linearizable as a whole or not at all, and ${quoted(first)} is under ${one}, ${quoted(other.key)} under ${two}: say a policy for the request, or set one for both`,
+  );
+}
+
+function refused(why: string): CodedError {
+  return new CodedError('invalid', 'fail', `${why}; nothing was written`);
+}
+
+/** A key in an error: not all of a long one. */
+function quoted(key: ByteString): string {
+  return `'${utf8Text(bytesOf(key.slice(0, 64)))}${key.length > 64 ? '…' : ''}'`;
+}

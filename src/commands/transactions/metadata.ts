@@ -1,0 +1,71 @@
+/** The command table: transactions, see `commands.ts`. */
+
+import type { CommandSpec } from '../core/command.ts';
+
+export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = [
+  {
+    name: 'multi',
+    arity: 1,
+    flags: 'noscript loading stale fast allow_busy',
+    categories: 'fast transaction',
+    group: 'transactions',
+    since: '1.2.0',
+    summary: 'Mark the start of a transaction block',
+    complexity: 'O(1)',
+    syntax: '',
+    order: 'barrier',
+  },
+  {
+    name: 'exec',
+    arity: 1,
+    flags: 'noscript loading stale skip_slowlog',
+    categories: 'slow transaction',
+    group: 'transactions',
+    since: '1.2.0',
+    summary: 'Execute all commands issued after MULTI',
+    complexity: 'Depends on commands in the transaction',
+    syntax: '',
+    order: 'barrier',
+    differs:
+      'The commands on keys of one slot are carried out as a whole; those of several slots slot by slot, see [transactions](transactions.md).',
+  },
+  {
+    name: 'discard',
+    arity: 1,
+    flags: 'noscript loading stale fast allow_busy',
+    categories: 'fast transaction',
+    group: 'transactions',
+    since: '2.0.0',
+    summary: 'Discard all commands issued after MULTI',
+    complexity: 'O(1)',
+    syntax: '',
+    order: 'barrier',
+  },
+  {
+    name: 'watch',
+    arity: -2,
+    flags: 'noscript loading stale fast allow_busy',
+    keys: { first: 1, last: -1, step: 1, flags: 'RO' },
+    categories: 'fast transaction',
+    group: 'transactions',
+    since: '2.2.0',
+    summary: 'Watch the given keys to determine execution of the MULTI/EXEC block',
+    complexity: 'O(1)',
+    syntax: 'key...',
+    order: 'read',
+    differs:
+      'The keys that are watched and those of the transaction must lie in one slot. A command that leaves a key as it was, such as `APPEND` of nothing, is no change.',
+  },
+  {
+    name: 'unwatch',
+    arity: 1,
+    flags: 'noscript loading stale fast allow_busy',
+    categories: 'fast transaction',
+    group: 'transactions',
+    since: '2.2.0',
+    summary: 'Forget about all watched keys',
+    complexity: 'O(1)',
+    syntax: '',
+    order: 'free',
+  },
+];

@@ -1,0 +1,168 @@
+/**
+ * The keys of a transaction, to commands as if they were those of a node: each request is answered at once, from the view.
+ */
+
+import { assert } from '../../base/assert.ts';
+import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import { CodedError, type ErrorCode } from '../../base/errors.ts';
+import type {
+  CollectionDone,
+  KeysApi,
+  KeysView,
+  Program,
+  ReadDone,
+  RequestOptions,
+  UpdateDone,
+  UpdateFunction,
+  VersionsDone,
+  WriteDone,
+} from '../../node/api/api.ts';
+import { EVENTS_MISS, EVENTS_NEW } from '../../node/api/events.ts';
+import { BODY_DELETE_UNSEEN, KIND_TOMBSTONE, type RowBody, rowOfBody } from '../../rows/row.ts';
+import { KEY_EVENT, type Published } from '../core/outbox.ts';
+import { eventsOf } from '../strings/events.ts';
+
+/** Errors that one command answers with, while the others of its transaction go on. */
+const ownErrors: ReadonlySet<ErrorCode> = new Set(['pair-too-large', 'clock-offset', 'siblings']);
+
+export class ViewData implements KeysApi {
+  readonly #view: KeysView;
+  readonly #updates: ReadonlyMap<string, UpdateFunction>;
+  readonly #programs: ReadonlyMap<string, Program>;
+  readonly eventClasses: number;
+  readonly #outbox: Published[];
+  /** What the view threw that ends the whole transaction, whatever the command made of it. */
+  failure: unknown = undefined;
+
+  /**
+   * @param programs those that a command may ask for: EVAL in a transaction
+   * @param eventClasses see `KeysApi`
+   * @param outbox takes the events
+   */
+  constructor(
+    view: KeysView,
+    updates: ReadonlyMap<string, UpdateFunction>,
+    programs: ReadonlyMap<string, Program>,
+    eventClasses: number,
+    outbox: Published[],
+  ) {
+    this.eventClasses = eventClasses;
+    this.#outbox = outbox;
+    this.#view = view;
+    this.#updates = updates;
+    this.#programs = programs;
+  }
+
+  get pairBytesMax(): number {
+    return this.#view.pairBytesMax;
+  }
+
+  wall(): number {
+    return this.#view.wall;
+  }
+
+  tell(key: ByteString, event: string): void {
+    if (this.eventClasses === 0) return;
+    this.#outbox.push({ kind: KEY_EVENT, channel: event, message: bytesOf(key) });
+  }
+
+  /** Whether a write makes a key that clients want to hear of. */
+  #isNew(key: ByteString, body: RowBody): boolean {
+    if ((this.eventClasses & EVENTS_NEW) === 0 || body.kind === KIND_TOMBSTONE) return false;
+    return this.#view.get(key) === undefined;
+  }
+
+  /** What `look` gives, or the error that is the command's own. */
+  #try<T>(look: () => T): T | CodedError {
+    try {
+      return look();
+    } catch (error) {
+      if (error instanceof CodedError && ownErrors.has(error.code)) return error;
+      this.failure = error;
+      throw error;
+    }
+  }
+
+  read(key: ByteString, { isSilent }: RequestOptions, done: ReadDone): void {
+    const body = this.#try(() => this.#view.get(key));
+    const isMissed = body === undefined && isSilent !== true;
+    if (isMissed && (this.eventClasses & EVENTS_MISS) !== 0) this.tell(key, 'keymiss');
+    if (body instanceof CodedError) done(body, undefined);
+    else done(undefined, body === undefined ? undefined : rowOfBody(body));
+  }
+
+  readVersions(key: ByteString, _options: RequestOptions, done: VersionsDone): void {
+    const versions = this.#try(() => this.#view.versions(key));
+    if (versions instanceof CodedError) done(versions, undefined);
+    else done(undefined, versions);
+  }
+
+  readCollection(key: ByteString, _options: RequestOptions, done: CollectionDone): void {
+    const collection = this.#try(() => this.#view.collection(key));
+    if (collection instanceof CodedError) done(collection, undefined);
+    else done(undefined, collection);
+  }
+
+  write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void {
+    if (options.context !== undefined) {
+      const message = 'a transaction takes no causal context: WATCH the key instead; nothing was written';
+      done(new CodedError('invalid', 'fail', message), undefined);
+      return;
+    }
+    const isNew = options.isSilent !== true && this.#isNew(key, body);
+    const error = this.#put(key, body, true);
+    if (error === undefined && options.isSilent !== true) {
+      if (isNew) this.tell(key, 'new');
+      this.tell(key, 'set');
+      if (body.expireAt > 0) this.tell(key, 'expire');
+    }
+    done(error, undefined);
+  }
+
+  update(
+    key: ByteString,
+    operation: string,
+    args: readonly Uint8Array[],
+    options: RequestOptions,
+    done: UpdateDone,
+  ): void {
+    const view = this.#view;
+    const program = this.#programs.get(operation);
+    if (program !== undefined) {
+      const reply = this.#try(() => program.run(view, args));
+      if (reply instanceof CodedError) done(reply, null, undefined);
+      else done(undefined, reply, undefined);
+      return;
+    }
+    const apply = this.#updates.get(operation);
+    assert(apply !== undefined, 'a command knows its update');
+    const context = { key, wall: view.wall, contextOf: () => view.versions(key).context };
+    const result = this.#try(() => apply(view.get(key), args, context));
+    if (result instanceof CodedError) {
+      done(result, null, undefined);
+      return;
+    }
+    const { reply, body, isNew } = result;
+    const isMade = options.isSilent !== true && body !== undefined && this.#isNew(key, body);
+    const error = body === undefined ? undefined : this.#put(key, body, isNew === true);
+    if (this.eventClasses !== 0 && error === undefined && options.isSilent !== true) {
+      if (isMade) this.tell(key, 'new');
+      const hasWritten = body !== undefined && body !== BODY_DELETE_UNSEEN;
+      for (const event of eventsOf(operation, args, reply, hasWritten, view.wall)) this.tell(key, event);
+    }
+    done(error, error === undefined ? reply : null, undefined);
+  }
+
+  #put(key: ByteString, body: RowBody, isNew: boolean): CodedError | undefined {
+    return this.#try(() => this.#view.put(key, body, isNew)) ?? undefined;
+  }
+
+  /** How a key is used is known to engines alone. */
+  idleSeconds(): number | undefined {
+    return undefined;
+  }
+
+  frequency(): number | undefined {
+    return undefined;
+  }
+}

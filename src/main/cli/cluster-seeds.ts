@@ -1,0 +1,131 @@
+/**
+ * Whom a command asks first: a node that was named, the members of a configuration, the nodes of `dure dev`,
+ * or the address a first node has by default. From there on the nodes name each other (`status-fetch.ts`).
+ */
+
+import { join, resolve } from 'node:path';
+import { type CallTls, callTlsOf } from '../common/call-tls.ts';
+import { addressWords, type Login } from '../common/http-call.ts';
+import { loadConfig, type NodeConfig, problemLines } from '../config/config.ts';
+import { withoutLineEnd } from '../config/text.ts';
+import { readClusterFile } from '../dev/files.ts';
+import type { ClusterLook } from './status-fetch.ts';
+
+/** What says whom to ask first. */
+export interface SeedOptions {
+  /** `host:httpPort`, or empty: look for it. */
+  readonly node: string;
+  /** A configuration file that names the members, or empty. */
+  readonly config: string;
+  /** The directory of `dure dev`. */
+  readonly dataDir: string;
+  /** Whose rights count; empty for the default user. */
+  readonly user?: string;
+  /** TLS files named by flags or variables. They override those of the configuration. */
+  readonly tls?: Pick<CallTls, 'authorityFile' | 'certificateFile' | 'keyFile'>;
+  readonly environment: NodeJS.ProcessEnv;
+}
+
+/** Where a command writes to: a terminal or not. */
+export interface Output {
+  readonly isTTY?: boolean;
+  readonly columns?: number;
+  write(text: string): unknown;
+}
+
+const defaultAddress = '127.0.0.1:8371';
+
+/** The addresses to ask first, `host:port`; undefined if that cannot be known, and it was said why. */
+export function findSeeds(options: SeedOptions, complain: Output): readonly string[] | undefined {
+  try {
+    return seedsOf(options);
+  } catch (error) {
+    complain.write(`dure: ${(error as Error).message}\n`);
+    return undefined;
+  }
+}
+
+/** The directory of the `dure dev` whose nodes are asked; undefined if others are. */
+export function devDirectory({ node, config, dataDir }: SeedOptions): string | undefined {
+  const directory = resolve(dataDir);
+  return node === '' && config === '' && readClusterFile(directory) !== undefined ? directory : undefined;
+}
+
+/**
+ * Who asks: by the address of the node (`http://user:password@host:port`), else by `--user` and the environment, or with the
+ * password of a configuration. Undefined if there are neither credentials nor TLS settings.
+ */
+export function loginOf(options: SeedOptions): Login | undefined {
+  const config = configOf(options);
+  const [, named, given] = /^\w+:\/\/([^:@/]*)(?::([^@/]*))?@/.exec(options.node) ?? [];
+  const user = named === undefined ? (options.user ?? '') : decodeURIComponent(named);
+  const password = given === undefined ? passwordOf(options, config) : decodeURIComponent(given);
+  const tls = tlsOf(options, config);
+  const credentials = user === '' ? { password } : { user, password: password ?? '' };
+  if (Object.keys(tls).length > 0) return { ...credentials, tls };
+  return user === '' ? password : credentials;
+}
+
+/** The password of the cluster, as the environment or a configuration says; undefined for none. */
+function passwordOf({ environment }: SeedOptions, config: NodeConfig | undefined): string | undefined {
+  const given = environment.DURE_PASSWORD;
+  return given !== undefined && given !== '' ? withoutLineEnd(given) : config?.password;
+}
+
+function tlsOf({ node, tls }: SeedOptions, config: NodeConfig | undefined): CallTls {
+  const isAsked = node.startsWith('https://') || tls?.authorityFile !== undefined;
+  return { ...callTlsOf(config?.tls), ...tls, ...(isAsked ? { requiredFor: 'all' } : {}) };
+}
+
+/** The configuration that was named, or that of the first node of `dure dev`. */
+function configOf({ config, dataDir, environment }: SeedOptions): NodeConfig | undefined {
+  try {
+    const file = config === '' ? readClusterFile(resolve(dataDir))?.nodes[0]?.config : config;
+    return file === undefined ? undefined : loadConfig({ file, flags: new Map(), environment }).config;
+  } catch {
+    // Whoever needs it is told so by the node.
+    return undefined;
+  }
+}
+
+/** What is said when none of them answers. @param command to ask another one, as it is typed */
+export function nobodyWords({ problems }: Pick<ClusterLook, 'problems'>, command: string): string {
+  const lines = problems.map((problem) => `  ${problem}\n`).join('');
+  return (
+    `dure: no node answers:\n${lines}` +
+    `Is the cluster running? "dure ${command} --node HOST:PORT" asks a node at its HTTP port.\n`
+  );
+}
+
+/** @throws Error with words for the user. */
+function seedsOf({ node, config, dataDir, environment }: SeedOptions): readonly string[] {
+  if (node !== '') return [addressOf(node)];
+  if (config !== '') return seedsOfConfig(config, environment);
+  const directory = resolve(dataDir);
+  const file = readClusterFile(directory);
+  if (file === undefined) return [defaultAddress];
+  return file.nodes.map(({ id, httpPort }) => {
+    if (Number.isInteger(httpPort)) return `127.0.0.1:${httpPort}`;
+    throw new Error(`${join(directory, 'cluster.json')} tells no HTTP port of ${id}`);
+  });
+}
+
+function seedsOfConfig(path: string, environment: NodeJS.ProcessEnv): readonly string[] {
+  const { config, problems } = loadConfig({ file: path, flags: new Map(), environment });
+  if (config === undefined || problems.length > 0) throw new Error(problemLines(problems));
+  const members = config.members.filter(({ httpPort }) => httpPort > 0);
+  const asked = [...members.map(({ host, httpPort }) => addressWords(host, httpPort)), ...config.join];
+  if (asked.length === 0) throw new Error(`${path} names no member with an HTTP port`);
+  return asked;
+}
+
+/** `host:port`, `[::1]:port`, `:port` or a URL of it. */
+function addressOf(node: string): string {
+  const bare = node.replace(/^https?:\/\/(?:[^@/]*@)?/, '').replace(/\/.*$/, '');
+  const match = /^(|[^:[\]\s]+|\[[0-9a-fA-F:.]+\]):(\d{1,5})$/.exec(bare);
+  const port = Number(match?.[2]);
+  if (match === null || port < 1 || port > 65_535) {
+    throw new Error(`--node ${bare}: expected host:port, such as ${defaultAddress} (the HTTP port)`);
+  }
+  return `${match[1] === '' ? '127.0.0.1' : match[1]}:${port}`;
+}

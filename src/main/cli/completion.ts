@@ -1,0 +1,202 @@
+/**
+ * `dure completion bash | zsh | fish`: a script by which a shell completes commands, flags and their values.
+ *
+ * It is made from the commands themselves, as `--help` is, so no flag can be missing. The script finds out behind which command one
+ * is (`/node/leave`) and has its words ready: nothing is started while somebody types.
+ */
+
+import type { Command, Help, Option } from 'commander';
+import { SETTINGS } from '../config/schema.ts';
+
+export const SHELLS = ['bash', 'zsh', 'fish'] as const;
+export type Shell = (typeof SHELLS)[number];
+
+/** What may follow a flag: some words, files, directories, or anything (of which nothing is known). */
+type Values = readonly string[] | 'files' | 'directories' | 'anything';
+
+interface Flag {
+  /** `--config`, and `-c`. */
+  readonly names: readonly string[];
+  readonly description: string;
+  /** Undefined if it stands alone. */
+  readonly values: Values | undefined;
+}
+
+/** A command, and what may be typed behind it. */
+interface Place {
+  /** `/node/leave`; empty for `dure` itself. */
+  readonly path: string;
+  readonly commands: readonly { readonly name: string; readonly description: string }[];
+  readonly flags: readonly Flag[];
+}
+
+function placesOf(command: Command, path: string, help: Help): readonly Place[] {
+  const inner = help.visibleCommands(command).filter((each) => each.name() !== 'help');
+  const place: Place = {
+    path,
+    commands: inner.map((each) => ({ name: each.name(), description: each.description() })),
+    flags: help.visibleOptions(command).map(flagOf),
+  };
+  return [place, ...inner.flatMap((each) => placesOf(each, `${path}/${each.name()}`, help))];
+}
+
+function flagOf(option: Option): Flag {
+  const names = [option.long, option.short].filter((name) => name !== undefined);
+  const takesValue = option.required || option.optional;
+  return { names, description: option.description, values: takesValue ? valuesOf(option) : undefined };
+}
+
+function valuesOf(option: Option): Values {
+  const setting = SETTINGS.find(({ flag }) => flag === option.name());
+  const { enum: words, type } = setting?.schema ?? {};
+  if (words !== undefined) return words.map(String);
+  if (type === 'boolean') return ['true', 'false'];
+  if (/<file>/.test(option.flags) || setting?.path.endsWith('File')) return 'files';
+  return /<directory>/.test(option.flags) || setting?.path.endsWith('Dir') ? 'directories' : 'anything';
+}
+
+/** @param program `dure` itself, with all its commands */
+export function completionScript(program: Command, shell: Shell): string {
+  const places = placesOf(program, '', program.createHelp());
+  const script = { bash: bashScript, zsh: zshScript, fish: fishScript }[shell];
+  return `${script(places)}\n`;
+}
+
+/** One word of a shell, whatever is in it. */
+function quoted(text: string): string {
+  return `'${text.replaceAll("'", "'\\''")}'`;
+}
+
+/** Lines of `case`: which words are commands, one behind the other. */
+function pathsOf(places: readonly Place[]): string {
+  return places
+    .slice(1)
+    .map(({ path }) => path)
+    .join('|');
+}
+
+/** For each flag that takes a value, `PATH:FLAG` and what completes it. */
+function valueCases(places: readonly Place[], lineOf: (values: Values) => string): readonly string[] {
+  return places.flatMap(({ path, flags }) =>
+    flags.flatMap(({ names, values }) =>
+      values === undefined
+        ? []
+        : [`    ${names.map((name) => quoted(`${path}:${name}`)).join('|')}) ${lineOf(values)}; return ;;`],
+    ),
+  );
+}
+
+/** Bash and zsh choose alike: the values of a flag, or the words of a place. */
+function cases(
+  places: readonly Place[],
+  complete: (values: Values) => string,
+  words: readonly string[],
+): string[] {
+  return [
+    '  case "$at:$before" in',
+    ...valueCases(places, complete),
+    '  esac',
+    '  case "$at" in',
+    ...words,
+    '  esac',
+  ];
+}
+
+function bashScript(places: readonly Place[]): string {
+  const complete = (values: Values): string => {
+    if (values === 'files') return 'COMPREPLY=($(compgen -f -- "$typed"))';
+    if (values === 'directories') return 'COMPREPLY=($(compgen -d -- "$typed"))';
+    return values === 'anything'
+      ? 'COMPREPLY=()'
+      : `COMPREPLY=($(compgen -W ${quoted(values.join(' '))} -- "$typed"))`;
+  };
+  const words = places.map(({ path, commands, flags }) => {
+    const all = [...commands.map(({ name }) => name), ...flags.map(({ names }) => names[0]!)];
+    return `    ${quoted(path)}) words=${quoted(all.join(' '))} ;;`;
+  });
+  return [
+    '# Completion of dure in bash: source <(dure completion bash)',
+    '_dure() {',
+    `  local typed=\${COMP_WORDS[COMP_CWORD]} before=\${COMP_WORDS[COMP_CWORD-1]} at="" words="" i`,
+    '  for ((i = 1; i < COMP_CWORD; i++)); do',
+    `    case "$at/\${COMP_WORDS[i]}" in ${pathsOf(places)}) at="$at/\${COMP_WORDS[i]}" ;; esac`,
+    '  done',
+    ...cases(places, complete, words),
+    '  COMPREPLY=($(compgen -W "$words" -- "$typed"))',
+    '}',
+    'complete -F _dure dure',
+  ].join('\n');
+}
+
+function zshScript(places: readonly Place[]): string {
+  const complete = (values: Values): string => {
+    if (values === 'files') return '_files';
+    if (values === 'directories') return '_files -/';
+    return values === 'anything' ? ':' : `compadd -- ${values.map(quoted).join(' ')}`;
+  };
+  const described = (name: string, description: string): string =>
+    quoted(`${name.replaceAll(':', '\\:')}:${description}`);
+  const words = places.map(({ path, commands, flags }) => {
+    const names = commands.map(({ name, description }) => described(name, description));
+    const options = flags.map(({ names: [name], description }) => described(name!, description));
+    return `    ${quoted(path)}) commands=(${names.join(' ')}); flags=(${options.join(' ')}) ;;`;
+  });
+  return [
+    '#compdef dure',
+    '# Completion of dure in zsh, after compinit: source <(dure completion zsh)',
+    '_dure() {',
+    `  local before=\${words[CURRENT-1]} at="" i`,
+    '  local -a commands flags',
+    '  for ((i = 2; i < CURRENT; i++)); do',
+    `    case "$at/\${words[i]}" in ${pathsOf(places)}) at="$at/\${words[i]}" ;; esac`,
+    '  done',
+    ...cases(places, complete, words),
+    `  (( \${#commands} )) && _describe 'command' commands`,
+    "  _describe -o 'option' flags",
+    '}',
+    'compdef _dure dure',
+  ].join('\n');
+}
+
+function fishScript(places: readonly Place[]): string {
+  const lines = places.flatMap(({ path, commands, flags }) => {
+    const at = `complete -c dure -n ${quoted(`test (__dure_at) = "at${path}"`)}`;
+    return [
+      ...commands.map(({ name, description }) => `${at} -a ${fish(name)} -d ${fish(description)}`),
+      ...flags.map(({ names, description, values }) => {
+        const [long, short] = names;
+        const letters = short === undefined ? '' : ` -s ${short.slice(1)}`;
+        return `${at} -l ${long!.slice(2)}${letters}${fishValues(values)} -d ${fish(description)}`;
+      }),
+    ];
+  });
+  return [
+    '# Completion of dure in fish: dure completion fish | source',
+    'function __dure_at',
+    '  set -l at ""',
+    '  for word in (commandline -opc)[2..-1]',
+    `    if contains -- "$at/$word" ${places
+      .slice(1)
+      .map(({ path }) => path)
+      .join(' ')}`,
+    '      set at "$at/$word"',
+    '    end',
+    '  end',
+    '  echo "at$at"',
+    'end',
+    'complete -c dure -f',
+    ...lines,
+  ].join('\n');
+}
+
+function fishValues(values: Values | undefined): string {
+  if (values === undefined) return '';
+  if (values === 'files') return ' -r -F';
+  if (values === 'directories') return " -x -a '(__fish_complete_directories)'";
+  return values === 'anything' ? ' -x' : ` -x -a ${fish(values.join(' '))}`;
+}
+
+/** One word of fish: there a backslash counts within quotes. */
+function fish(text: string): string {
+  return `'${text.replaceAll('\\', '\\\\').replaceAll("'", "\\'")}'`;
+}

@@ -1,0 +1,23 @@
+/**
+ * Fills in the key prefixes that `/status` hides without a login.
+ *
+ * Nodes are first asked without credentials, and again with them only if something was hidden. So a password is rarely sent, and
+ * a login that fails, or cannot be sent safely, never makes a node look unreachable.
+ */
+
+import { hasHiddenKeyNames } from '../../http/key-names.ts';
+import type { StatusAnswer } from '../../http/status.ts';
+import type { ClusterLook, NodeLook } from './status-fetch.ts';
+
+/** @param askWithLogin resolves to undefined if the node does not answer */
+export async function withKeyNames(
+  look: ClusterLook,
+  askWithLogin: (node: NodeLook) => Promise<StatusAnswer | undefined>,
+): Promise<ClusterLook> {
+  const nodes = look.nodes.map(async (node) => {
+    if (node.answer === undefined || !hasHiddenKeyNames(node.answer)) return node;
+    const answer = await askWithLogin(node);
+    return answer?.node === node.id ? { ...node, answer } : node;
+  });
+  return { ...look, nodes: await Promise.all(nodes) };
+}

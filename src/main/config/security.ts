@@ -1,0 +1,50 @@
+/**
+ * Empty security settings. Any other setting without a value takes its default. Here the default means no protection, and an
+ * empty value usually comes from an unset template variable or an unquoted `#`, so it is an error.
+ */
+
+import { readFileSync, statSync } from 'node:fs';
+import { dirname, resolve } from 'node:path';
+import { SETTINGS } from './schema.ts';
+import type { Gathered, Problem } from './sources.ts';
+import { decodedText, isEmptyValue } from './text.ts';
+
+const securityPattern = /^(password|passwordFile|insecure|tls\..+|peers\..+|http\.api|log\.audit)$/;
+
+/** Paths of the settings and sections that must not be empty. */
+const securityPaths: readonly string[] = [
+  'tls',
+  'peers',
+  ...SETTINGS.map(({ path }) => path).filter((path) => securityPattern.test(path)),
+];
+
+/**
+ * The security settings that are given but empty, or that name an empty file.
+ * @param configFile relative paths start at its directory
+ */
+export function emptySecuritySettings(gathered: Gathered, configFile: string | undefined): Problem[] {
+  const base = configFile === undefined ? '' : dirname(resolve(configFile));
+  return securityPaths.flatMap((name) => {
+    const path = name.split('.');
+    const value = path.reduce<unknown>((within, key) => Object(within)[key], gathered.tree);
+    const where = gathered.whereOf(path);
+    if (isEmptyValue(value)) {
+      const hint = name === 'password' ? ' (in YAML, quote a password that begins with #, & or !)' : '';
+      return [
+        { where, message: `a security setting must not be empty; give it a value${hint}, or remove it` },
+      ];
+    }
+    if (!name.endsWith('File') || typeof value !== 'string') return [];
+    const file = resolve(base, value);
+    return isEmptyFile(file) ? [{ where, message: `${file} is empty; fill it, or remove the setting` }] : [];
+  });
+}
+
+/** A file that cannot be read is reported by the code that uses it. A pipe is not read, since that would consume it. */
+function isEmptyFile(path: string): boolean {
+  try {
+    return statSync(path).isFile() && decodedText(readFileSync(path)).trim() === '';
+  } catch {
+    return false;
+  }
+}

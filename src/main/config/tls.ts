@@ -1,0 +1,154 @@
+/** The settings of TLS: for clients (`tls`), and for the nodes among themselves (`peers`). */
+
+import { dirname, resolve } from 'node:path';
+import { z } from 'zod';
+import { FLAG, optional, setting, TEXT } from './values.ts';
+
+export interface TlsConfig {
+  readonly certificateFile: string | undefined;
+  readonly keyFile: string | undefined;
+  readonly authorityFile: string | undefined;
+  readonly clientAuthorityFile: string | undefined;
+  readonly required: boolean;
+}
+
+export interface PeersConfig {
+  readonly authorityFile: string | undefined;
+  readonly authorityKeyFile: string | undefined;
+  readonly certificateFile: string | undefined;
+  readonly keyFile: string | undefined;
+}
+
+export const TLS_SECTION: z.ZodObject = z.strictObject({
+  certificateFile: optional(
+    TEXT,
+    'none: clients cannot use TLS',
+    'certificate of this node for Redis clients and HTTPS, in PEM, with those between it and its authority',
+  ),
+  keyFile: optional(TEXT, 'none', 'the key of the certificate, in PEM'),
+  authorityFile: optional(
+    TEXT,
+    'the authorities that Node.js trusts',
+    'dure commands and joining nodes verify the HTTPS certificates of members against this file, in PEM',
+  ),
+  clientAuthorityFile: optional(
+    TEXT,
+    'none: clients need no certificate',
+    'clients that use TLS must show a certificate that one of the authorities in this file signed',
+  ),
+  required: setting(FLAG, false, 'clients of other machines must use TLS'),
+});
+
+export const PEERS_SECTION: z.ZodObject = z.strictObject({
+  authorityFile: optional(
+    TEXT,
+    'that of the cluster itself, if it has one',
+    'other nodes must show a certificate that the authority in this file signed, in PEM',
+  ),
+  authorityKeyFile: optional(
+    TEXT,
+    'none',
+    'the key of the authority, in PEM: with it this node makes and renews its own certificate',
+  ),
+  certificateFile: optional(
+    TEXT,
+    'one that the cluster makes',
+    'certificate that this node shows other nodes, in PEM: its name (nodeId) is a DNS name in it',
+  ),
+  keyFile: optional(TEXT, 'none', 'the key of that certificate, in PEM'),
+});
+
+/** Where the certificate for clients lies. */
+export interface TlsFiles {
+  readonly certificateFile: string;
+  readonly keyFile: string;
+  /** Verifies the HTTPS certificates of other members. */
+  readonly authorityFile?: string;
+  readonly clientAuthorityFile: string | undefined;
+  /** Clients of other machines must use TLS. */
+  readonly required: boolean;
+}
+
+/** What the nodes know each other by, as the configuration gives it: a certificate, or an authority that signs one. */
+export interface PeerFiles {
+  readonly authorityFile: string;
+  readonly authorityKeyFile: string | undefined;
+  readonly own: { readonly certificateFile: string; readonly keyFile: string } | undefined;
+}
+
+type Tell = (path: readonly string[], message: string) => void;
+
+/** A certificate and its key come together, and all else of TLS rests on them. */
+export function checkTls(tls: TlsConfig | undefined, peers: PeersConfig | undefined, tell: Tell): void {
+  if (tls !== undefined) checkClients(tls, (key, message) => tell(['tls', key], message));
+  if (peers !== undefined) checkPeers(peers, (key, message) => tell(['peers', key], message));
+}
+
+function checkClients(
+  { certificateFile, keyFile, authorityFile, clientAuthorityFile, required }: TlsConfig,
+  tell: (key: string, message: string) => void,
+): void {
+  if (certificateFile !== undefined && keyFile === undefined)
+    tell('certificateFile', 'its key is missing; set tls.keyFile');
+  if (certificateFile !== undefined) return;
+  const message = 'there is no certificate; set tls.certificateFile';
+  if (keyFile !== undefined) tell('keyFile', message);
+  if (authorityFile !== undefined) tell('authorityFile', message);
+  if (clientAuthorityFile !== undefined) tell('clientAuthorityFile', message);
+  if (required) tell('required', message);
+}
+
+function checkPeers(
+  { authorityFile, authorityKeyFile, certificateFile, keyFile }: PeersConfig,
+  tell: (key: string, message: string) => void,
+): void {
+  if (certificateFile !== undefined && keyFile === undefined)
+    tell('certificateFile', 'its key is missing; set peers.keyFile');
+  if (certificateFile === undefined && keyFile !== undefined)
+    tell('keyFile', 'there is no certificate; set peers.certificateFile');
+  const isAlone = authorityKeyFile === undefined && certificateFile === undefined;
+  if (authorityFile !== undefined && isAlone && keyFile === undefined) {
+    tell(
+      'authorityFile',
+      'this node needs a certificate of that authority: set peers.certificateFile, or peers.authorityKeyFile to let it make one',
+    );
+  }
+  const message = 'the certificate of the authority is missing; set peers.authorityFile';
+  if (authorityFile === undefined && authorityKeyFile !== undefined) tell('authorityKeyFile', message);
+  else if (authorityFile === undefined && certificateFile !== undefined) tell('certificateFile', message);
+}
+
+/** Paths in a configuration file are meant from where that lies. */
+function fromFile(file: string | undefined): (path: string) => string {
+  const base = file === undefined ? '' : dirname(resolve(file));
+  return (path) => resolve(base, path);
+}
+
+export function tlsFilesOf(
+  { certificateFile, keyFile, authorityFile, clientAuthorityFile, required }: TlsConfig,
+  file: string | undefined,
+): TlsFiles | undefined {
+  if (certificateFile === undefined || keyFile === undefined) return undefined;
+  const at = fromFile(file);
+  return {
+    certificateFile: at(certificateFile),
+    keyFile: at(keyFile),
+    ...(authorityFile === undefined ? {} : { authorityFile: at(authorityFile) }),
+    clientAuthorityFile: clientAuthorityFile && at(clientAuthorityFile),
+    required,
+  };
+}
+
+export function peerFilesOf(
+  { authorityFile, authorityKeyFile, certificateFile, keyFile }: PeersConfig,
+  file: string | undefined,
+): PeerFiles | undefined {
+  if (authorityFile === undefined) return undefined;
+  const at = fromFile(file);
+  const hasOwn = certificateFile !== undefined && keyFile !== undefined;
+  return {
+    authorityFile: at(authorityFile),
+    authorityKeyFile: authorityKeyFile && at(authorityKeyFile),
+    own: hasOwn ? { certificateFile: at(certificateFile), keyFile: at(keyFile) } : undefined,
+  };
+}

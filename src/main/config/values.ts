@@ -1,0 +1,372 @@
+/**
+ * The kinds of value a setting can have: how each is read, and how what was expected is said.
+ *
+ * A setting is a zod type, so that structure, nesting and the gathering of all problems are zod's work;
+ * the words are ours, because "expected a size such as 64MiB, found "lots"" helps and "invalid_type"
+ * does not.
+ */
+
+import { z } from 'zod';
+import { readToken } from '../pki/join-token.ts';
+
+/** What an editor is told of a value: JSON Schema. Where it is left out, anything may stand. */
+export interface ValueSchema {
+  readonly type?: string;
+  readonly enum?: readonly (string | number | boolean)[];
+  readonly pattern?: string;
+  readonly minimum?: number;
+  readonly maximum?: number;
+  readonly anyOf?: readonly ValueSchema[];
+  readonly items?: ValueSchema;
+  readonly properties?: Readonly<Record<string, ValueSchema>>;
+  readonly required?: readonly string[];
+  readonly additionalProperties?: boolean;
+  readonly minProperties?: number;
+  readonly description?: string;
+}
+
+/** A kind of value: its words, and what makes of an unknown the value or undefined. */
+export interface Kind<T> {
+  /** Completes "expected …". */
+  readonly expected: string;
+  readonly read: (value: unknown) => T | undefined;
+  /** A flag or a variable is taken as it stands, not read as YAML. */
+  readonly text?: boolean;
+  readonly schema?: ValueSchema;
+  /** How a default is written for people; `String` if left out. */
+  readonly write?: (value: T) => string;
+}
+
+/** How a value is shown in a message: short, on one line. */
+export function show(value: unknown): string {
+  const text = JSON.stringify(value) ?? String(value);
+  return text.length > 60 ? `${text.slice(0, 57)}...` : text;
+}
+
+/**
+ * A word or a number as it was meant: without blanks around it, without the quotes that Docker leaves on a variable,
+ * and in the narrow letters, where an East Asian keyboard gave wide ones.
+ */
+function plain(value: unknown): unknown {
+  if (typeof value !== 'string') return value;
+  const text = value.normalize('NFKC').trim();
+  return /^(["'])[^"']*\1$/.test(text) ? text.slice(1, -1) : text;
+}
+
+const namePattern = /^[A-Za-z0-9._-]{1,64}$/;
+
+export const NAME: Kind<string> = {
+  expected: '1 to 64 chars of A-Z a-z 0-9 . _ -',
+  text: true,
+  schema: { type: 'string', pattern: namePattern.source },
+  read: (value) => {
+    const name = plain(value);
+    return typeof name === 'string' && namePattern.test(name) ? name : undefined;
+  },
+};
+
+export const TEXT: Kind<string> = {
+  expected: 'text (in quotes, if it looks like a number)',
+  text: true,
+  schema: { type: 'string', pattern: '.' },
+  read: (value) => (typeof value === 'string' && value !== '' ? value : undefined),
+};
+
+export const HOST: Kind<string> = {
+  expected: 'a host name or an address, without a port',
+  text: true,
+  schema: { type: 'string', pattern: '^[^\\s/\\]"\']+$' },
+  read: (value) => {
+    const host = plain(value);
+    return typeof host === 'string' && /^[^\s/\]"']+$/.test(host) ? host : undefined;
+  },
+};
+
+/** YAML 1.1 and Redis say yes and no, and a quoted `true` is meant as one. */
+const flagWords: Readonly<Record<string, boolean>> = {
+  true: true,
+  yes: true,
+  on: true,
+  1: true,
+  false: false,
+  no: false,
+  off: false,
+  0: false,
+};
+
+export const FLAG: Kind<boolean> = {
+  expected: 'true or false',
+  schema: { type: 'boolean' },
+  read: (value) => {
+    const word = String(plain(value)).toLowerCase();
+    return Object.hasOwn(flagWords, word) ? flagWords[word] : undefined;
+  },
+};
+
+/** A list in YAML, or in text: with commas, and perhaps in brackets. */
+function listOf(value: unknown): readonly unknown[] | undefined {
+  if (Array.isArray(value)) return value.map(plain);
+  if (typeof value !== 'string') return undefined;
+  const text = value.trim();
+  const inner = /^\[.*\]$/s.test(text) ? text.slice(1, -1) : text;
+  return inner.trim() === '' ? [] : inner.split(',').map(plain);
+}
+
+/**
+ * A list of words.
+ * @param pattern of one, as far as editors can tell
+ * @param readWord what is made of one; undefined for a wrong one
+ */
+export function words(
+  expected: string,
+  pattern: string,
+  readWord: (word: string) => string | undefined,
+): Kind<readonly string[]> {
+  return {
+    expected,
+    text: true,
+    schema: {
+      anyOf: [
+        { type: 'array', items: { type: 'string', pattern: `^(${pattern})$` } },
+        { type: 'string', pattern: `^(${pattern})(, *(${pattern}))*$` },
+      ],
+    },
+    read: (value) => {
+      const list = listOf(value)?.map((word) => (typeof word === 'string' ? readWord(word) : undefined));
+      return list?.every((word) => word !== undefined) ? list : undefined;
+    },
+    write: (value) => (value.length === 0 ? '[]' : value.join(', ')),
+  };
+}
+
+const addressPattern = /^(?:http:\/\/)?([^:[\]\s/,]+|\[[0-9a-fA-F:.]+\]):(\d{1,5})\/?$/;
+
+const addressWords = 'HTTP addresses of members, such as http://10.0.0.1:8371, or a token';
+const addresses = words(addressWords, '(http://)?[^\\s,/]+:[0-9]+/?|dure-join-[^\\s,]+', (word) => {
+  if (readToken(word) !== undefined) return word;
+  const [, host, port] = addressPattern.exec(word) ?? [];
+  return Number(port) >= 1 && Number(port) <= 65_535 ? `${host}:${Number(port)}` : undefined;
+});
+
+/** HTTP addresses; each becomes `host:port`. Tokens stay as they are. An empty variable is a mistake: a node would found another cluster. */
+export const ADDRESSES: Kind<readonly string[]> = {
+  ...addresses,
+  read: (value) => (value === '' ? undefined : addresses.read(value)),
+};
+
+export function choice<const T extends string>(values: readonly T[]): Kind<T> {
+  return {
+    expected: `one of ${values.join(', ')}`,
+    text: true,
+    schema: { enum: values },
+    read: (value) => {
+      const word = plain(value);
+      return values.find((each) => typeof word === 'string' && each === word.toLowerCase());
+    },
+  };
+}
+
+/** A number, also in quotes (as templates write them), and with `_` between thousands. */
+function numberOf(value: unknown): number | undefined {
+  const text = plain(value);
+  if (typeof text === 'number') return text;
+  return typeof text === 'string' && /^\d+(_\d{3})*(\.\d+)?$/.test(text)
+    ? Number(text.replaceAll('_', ''))
+    : undefined;
+}
+
+/** A number from `min` to `max`. */
+export function number(min: number, max: number, whole: boolean): Kind<number> {
+  const kind = whole ? 'a whole number' : 'a number';
+  return {
+    expected:
+      max === Number.MAX_SAFE_INTEGER ? `${kind} of at least ${min}` : `${kind} from ${min} to ${max}`,
+    schema: { type: whole ? 'integer' : 'number', minimum: min, maximum: max },
+    read: (value) => {
+      const found = numberOf(value);
+      const good = found !== undefined && found >= min && found <= max;
+      return good && (!whole || Number.isInteger(found)) ? found : undefined;
+    },
+  };
+}
+
+export function integer(min: number, max: number = Number.MAX_SAFE_INTEGER): Kind<number> {
+  return number(min, max, true);
+}
+
+export const PORT: Kind<number> = { ...integer(1, 65535), expected: 'a port, 1 to 65535' };
+export const PORT_OR_NONE: Kind<number> = {
+  ...integer(0, 65535),
+  expected: 'a port, 1 to 65535, or 0 for none',
+};
+
+const sizeUnits: Readonly<Record<string, number>> = {
+  '': 1,
+  b: 1,
+  k: 1024,
+  m: 1024 ** 2,
+  g: 1024 ** 3,
+  t: 1024 ** 4,
+};
+
+/** Bytes: a number, or text with a unit (64MiB, 64mb, 64Mi, 64m). As in Redis, `64mb` means 64 x 1024 x 1024. */
+export function bytes(min: number, max: number = Number.MAX_SAFE_INTEGER): Kind<number> {
+  const most = max === Number.MAX_SAFE_INTEGER ? '' : ` and at most ${max}`;
+  return {
+    expected: `a size such as 65536, 64KiB or 1GiB, at least ${min}${most} bytes`,
+    schema: withUnitSchema(min, max, '[kKmMgGtT]?i?[bB]?'),
+    read: (value) => inRange(withUnit(value, sizeUnits, /(?<=[kmgt])i?b?$/), min, max),
+    write: (value) =>
+      inLargestUnit(
+        value,
+        [
+          ['MiB', 1024 ** 2],
+          ['KiB', 1024],
+        ],
+        '',
+      ),
+  };
+}
+
+const durationUnits: Readonly<Record<string, number>> = {
+  '': 1,
+  ms: 1,
+  s: 1000,
+  sec: 1000,
+  second: 1000,
+  m: 60_000,
+  min: 60_000,
+  minute: 60_000,
+  h: 3_600_000,
+  hour: 3_600_000,
+  d: 86_400_000,
+  day: 86_400_000,
+};
+
+/** Milliseconds: a number, or text with a unit. */
+export function duration(min: number, max: number = 24 * 3_600_000): Kind<number> {
+  return {
+    expected: `a duration such as 500ms, 2s or 1m, from ${min} to ${max} ms`,
+    schema: withUnitSchema(min, max, '(ms|s|m|h|d)'),
+    read: (value) => inRange(withUnit(value, durationUnits, /(?<=..)s$/), min, max),
+    write: (value) =>
+      inLargestUnit(
+        value,
+        [
+          ['m', 60_000],
+          ['s', 1000],
+        ],
+        'ms',
+      ),
+  };
+}
+
+/** A number, or one with its unit behind it; how great that is no pattern can tell. */
+function withUnitSchema(minimum: number, maximum: number, unit: string): ValueSchema {
+  const text = { type: 'string', pattern: `^[0-9]+(\\.[0-9]+)? ?${unit}$` };
+  return { anyOf: [{ type: 'integer', minimum, maximum }, text] };
+}
+
+function inLargestUnit(
+  value: number,
+  units: readonly (readonly [name: string, size: number])[],
+  smallest: string,
+): string {
+  if (value === 0) return '0';
+  const unit = units.find(([, size]) => value % size === 0);
+  return unit === undefined ? `${value}${smallest}` : `${value / unit[1]}${unit[0]}`;
+}
+
+/** @param ending what a unit may end with and mean the same */
+function withUnit(
+  value: unknown,
+  units: Readonly<Record<string, number>>,
+  ending: RegExp,
+): number | undefined {
+  const [, digits, letters = ''] = /^([\d._]+)\s*([a-z]*)$/i.exec(String(plain(value))) ?? [];
+  const number = numberOf(digits);
+  const word = letters.toLowerCase();
+  const unit = units[word] ?? units[word.replace(ending, '')];
+  return number === undefined || unit === undefined ? undefined : Math.round(number * unit);
+}
+
+function inRange(value: number | undefined, min: number, max: number): number | undefined {
+  return value !== undefined && Number.isInteger(value) && value >= min && value <= max ? value : undefined;
+}
+
+/** What is known of a setting beside its type. */
+export interface SettingNote {
+  readonly description: string;
+  readonly expected: string;
+  /** A flag or a variable is taken as it stands, not read as YAML. */
+  readonly text: boolean;
+  /** The default as it would be written, or what it follows from. */
+  readonly fallback: string;
+  readonly schema?: ValueSchema | undefined;
+  readonly isRequired?: boolean;
+}
+
+const notes = new WeakMap<object, SettingNote>();
+
+/** The note of a setting; undefined for a section. */
+export function noteOf(type: object): SettingNote | undefined {
+  return notes.get(type);
+}
+
+/** A setting with a default; an absent or empty (`key:`) one takes it. */
+export function setting<T>(kind: Kind<T>, fallback: NoInfer<T>, description: string): z.ZodType<T> {
+  return noted(kind, description, (kind.write ?? String)(fallback), fallback);
+}
+
+/** A setting that may be absent. `fallback` says in words what is done then. */
+export function optional<T>(kind: Kind<T>, fallback: string, description: string): z.ZodType<T | undefined> {
+  return noted(kind, description, fallback, undefined);
+}
+
+/** A setting that must be there. */
+export function required<T>(kind: Kind<T>, description: string): z.ZodType<T> {
+  return describe(
+    z
+      .unknown()
+      .optional()
+      .transform((value, context) => readOrTell(kind, value, context)),
+    { ...noteFor(kind, description), fallback: '(must be given)', isRequired: true },
+  );
+}
+
+function noted<T, I extends T | undefined>(
+  kind: Kind<T>,
+  description: string,
+  fallback: string,
+  initial: I,
+): z.ZodType<T | I> {
+  const type = z
+    .unknown()
+    .optional()
+    .transform((value, context): T | I =>
+      value === undefined || value === null ? initial : readOrTell(kind, value, context),
+    );
+  return describe(type, { ...noteFor(kind, description), fallback });
+}
+
+function noteFor<T>({ expected, text, schema }: Kind<T>, description: string): Omit<SettingNote, 'fallback'> {
+  return { description, expected, text: text ?? false, schema };
+}
+
+/** Notes a setting of a type of its own. */
+export function describe<T extends z.ZodType>(type: T, note: SettingNote): T {
+  notes.set(type, note);
+  return type;
+}
+
+function readOrTell<T>(kind: Kind<T>, value: unknown, context: z.core.$RefinementCtx): T {
+  const result = kind.read(value);
+  if (result !== undefined) return result;
+  const found = value === undefined || value === null ? 'nothing' : show(value);
+  context.issues.push({
+    code: 'custom',
+    message: `expected ${kind.expected}; found ${found}`,
+    input: value,
+  });
+  return z.NEVER;
+}

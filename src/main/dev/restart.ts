@@ -1,0 +1,74 @@
+/**
+ * `dure dev restart n2`: asks the `dure dev` that runs to start a node again, in its own terminal.
+ *
+ * An empty file `restart` in the folder of the node is the request. `dure dev` takes it by renaming it, and removes it when
+ * the node is ready, or has ended before it was.
+ */
+
+import { existsSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { PRIVATE_FILE } from '../../adapters/storage/private-files.ts';
+import { EXIT } from '../common/exit-codes.ts';
+import { lockOwner } from '../process/directory-lock.ts';
+import { dataOf, readClusterFile } from './files.ts';
+
+const lookMs = 50;
+/** A node that opens a large database takes its time, milliseconds. */
+const answerMsMax = 300_000;
+
+function requestOf(dataDir: string, id: string): string {
+  return join(dataDir, id, 'restart');
+}
+
+function takenOf(dataDir: string, id: string): string {
+  return join(dataDir, id, 'restarting');
+}
+
+/** @returns whether somebody asks for a restart, for the first time */
+export function takeRequest(dataDir: string, id: string): boolean {
+  const path = requestOf(dataDir, id);
+  if (!existsSync(path)) return false;
+  renameSync(path, takenOf(dataDir, id));
+  return true;
+}
+
+/** What was asked for is done, or cannot be. */
+export function answerRequest(dataDir: string, id: string): void {
+  rmSync(takenOf(dataDir, id), { force: true });
+}
+
+/** Has a node started again, and waits until it is ready. @returns the exit code */
+export async function runDevRestart(id: string, dataDir: string): Promise<number> {
+  const fault = (words: string): number => {
+    process.stderr.write(`dure: ${words}\n`);
+    return EXIT.failed;
+  };
+  let ids: readonly string[];
+  try {
+    ids = readClusterFile(dataDir)?.nodes.map((node) => node.id) ?? [];
+  } catch (error) {
+    return fault((error as Error).message);
+  }
+  if (ids.length === 0) return fault(`${dataDir} holds no cluster; "dure dev" starts one.`);
+  const foreman = lockOwner(dataDir);
+  if (foreman === undefined) {
+    return fault(`no "dure dev" runs on ${dataDir}. Start it: it starts all of its nodes.`);
+  }
+  if (!ids.includes(id)) return fault(`there is no node ${id} in ${dataDir}; there are ${ids.join(', ')}.`);
+  const [request, taken] = [requestOf(dataDir, id), takenOf(dataDir, id)];
+  writeFileSync(request, '', { mode: PRIVATE_FILE });
+  const deadline = performance.now() + answerMsMax;
+  while (existsSync(request) || existsSync(taken)) {
+    if (lockOwner(dataDir) !== foreman || performance.now() > deadline) {
+      rmSync(request, { force: true });
+      return fault(`"dure dev" (process ${foreman}) ended, or did not start ${id}: its terminal says why.`);
+    }
+    await delay(lookMs);
+  }
+  const pid = lockOwner(dataOf(dataDir, id));
+  if (pid === undefined)
+    return fault(`${id} ended before it was ready: the terminal of "dure dev" says why.`);
+  process.stdout.write(`${id} runs again, as process ${pid}.\n`);
+  return 0;
+}

@@ -1,0 +1,171 @@
+/**
+ * Lets nodes into a cluster that speaks TLS: gives tokens, and signs the certificate of whoever comes with one.
+ *
+ * A token is known only to the member that made it, in memory. So it is used up with certainty, and gone with the process. A
+ * name that belongs to a member is given to nobody but by a token for just this name: who was let in as n5 cannot come as n1.
+ */
+
+import { createHash, createPublicKey, randomBytes, X509Certificate } from 'node:crypto';
+import type { TLSSocket } from 'node:tls';
+import type { Signed } from '../../adapters/net/certificate-authority.ts';
+import type { Certificates } from '../../adapters/net/certificates.ts';
+import type { PeerTls } from '../../adapters/net/peer-tls.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { TokenAnswer } from '../../http/api/join-tokens.ts';
+import type { Log } from '../../ports/log.ts';
+import { encodeTopology } from '../../topology/codec.ts';
+import type { Topology } from '../../topology/topology.ts';
+import { addressWords } from '../common/http-call.ts';
+import type { NodeConfig } from '../config/config.ts';
+import { writeToken } from './join-token.ts';
+import {
+  keyMark,
+  lineFrom,
+  type SignAnswer,
+  type SignRefusal,
+  type SignRequest,
+  type TopologyAnswer,
+  type TopologyRequest,
+} from './signing.ts';
+
+export interface NewcomersParts {
+  readonly config: NodeConfig;
+  readonly security: {
+    readonly tls: PeerTls;
+    readonly certificates: Certificates;
+    /** If this node holds its key. */
+    readonly authority: Signed | undefined;
+  };
+  /** As of now. */
+  readonly topology: () => Topology;
+  readonly log: Log;
+}
+
+interface Entry {
+  /** The one name that it is good for; undefined: any that no member has. */
+  readonly nodeId: string | undefined;
+  readonly expiresAt: number;
+  usedBy?: string;
+}
+
+const tokenMs = 30 * 60_000;
+/** Remembered, until they expire. */
+const tokensMax = 1000;
+/** Members that a token names. */
+const addressesMax = 5;
+/** As in a configuration (`NAME` there). */
+const namePattern = /^[A-Za-z0-9._-]{1,64}$/;
+
+export class Newcomers {
+  readonly #parts: NewcomersParts;
+  /** By the hash of their secrets. */
+  readonly #tokens: Map<string, Entry> = new Map();
+
+  constructor(parts: NewcomersParts) {
+    this.#parts = parts;
+    parts.security.tls.onNewcomer((socket) => void this.#serve(socket));
+  }
+
+  /**
+   * @param nodeId for a member that lost its certificate; left out, the token is for a newcomer with a name of its own
+   * @throws CodedError `unavailable` if this member does not hold the key of the authority
+   */
+  makeToken(nodeId?: string): TokenAnswer {
+    const { config, security, topology, log } = this.#parts;
+    if (security.authority === undefined) {
+      const words = `${config.nodeId} does not hold the key of the authority, and cannot let nodes in; nothing was done`;
+      throw new CodedError('unavailable', 'fail', words);
+    }
+    this.#forget();
+    if (this.#tokens.size >= tokensMax) {
+      throw new CodedError(
+        'overloaded',
+        'fail',
+        'there are too many tokens that nobody has used; nothing was done',
+      );
+    }
+    const secret = randomBytes(24).toString('base64url');
+    const expiresAt = Date.now() + tokenMs;
+    this.#tokens.set(hashOf(secret), { nodeId, expiresAt });
+    log.write('info', 'token-made', { for: nodeId, expiresAt: new Date(expiresAt).toISOString() });
+    const { self, clusterName: cluster } = config;
+    const others = topology().members.filter(({ id }) => id !== self.id);
+    const asked = [self, ...others].filter(({ httpPort }) => httpPort > 0).slice(0, addressesMax);
+    const shown = new X509Certificate(security.certificates.now.cert).publicKey;
+    const token = writeToken({
+      cluster,
+      members: asked.map(({ host, httpPort }) => addressWords(host, httpPort)),
+      signer: addressWords(self.host, self.peerPort),
+      signerKey: keyMark(shown.export({ type: 'spki', format: 'der' })),
+      secret,
+    });
+    return { token, expiresAt: new Date(expiresAt).toISOString() };
+  }
+
+  #forget(): void {
+    const now = Date.now();
+    for (const [hash, { expiresAt }] of this.#tokens) if (expiresAt <= now) this.#tokens.delete(hash);
+  }
+
+  async #serve(socket: TLSSocket): Promise<void> {
+    const { log } = this.#parts;
+    const from = socket.remoteAddress;
+    let nodeId: string | undefined;
+    let answer: SignAnswer | SignRefusal;
+    try {
+      const request = JSON.parse(await lineFrom(socket)) as SignRequest & Partial<TopologyRequest>;
+      if (request.topology === true) {
+        // Everybody may see it, over HTTP too: what counts is who tells it.
+        const topology = Buffer.from(encodeTopology(this.#parts.topology())).toString('base64');
+        socket.on('error', () => {});
+        socket.end(`${JSON.stringify({ topology } satisfies TopologyAnswer)}\n`);
+        return;
+      }
+      nodeId = String(request.nodeId).slice(0, 64);
+      const refusal = this.#refusalOf(request, socket);
+      answer = refusal === undefined ? await this.#sign(request) : { problem: refusal };
+    } catch (error) {
+      answer = { problem: (error as Error).message };
+    }
+    if ('problem' in answer)
+      log.write('warn', 'newcomer-refused', { newcomer: nodeId, from, reason: answer.problem });
+    else log.write('info', 'certificate-signed', { newcomer: nodeId, from });
+    socket.on('error', () => {});
+    socket.end(`${JSON.stringify(answer)}\n`);
+  }
+
+  /** Says why a request is not signed. A token that is good for it is used up. */
+  #refusalOf({ nodeId, secret }: SignRequest, socket: TLSSocket): string | undefined {
+    if (!namePattern.test(String(nodeId))) return 'that is no name for a node';
+    const isMember = this.#parts.topology().has(String(nodeId));
+    if (secret === undefined) {
+      const fault = this.#parts.security.tls.faultOf(socket, nodeId);
+      if (fault !== undefined) return `there is no token, and "${nodeId}" ${fault}`;
+      return isMember ? undefined : `"${nodeId}" is no member any more`;
+    }
+    const entry = this.#tokens.get(hashOf(String(secret)));
+    if (entry === undefined)
+      return 'nobody knows this token: it has expired, or the node that made it was restarted';
+    if (entry.expiresAt <= Date.now()) return 'the token has expired';
+    if (entry.usedBy !== undefined) return `the token was used already, by "${entry.usedBy}"`;
+    if (entry.nodeId !== undefined && entry.nodeId !== nodeId)
+      return `the token is for "${entry.nodeId}" alone`;
+    if (isMember && entry.nodeId === undefined) {
+      return `"${nodeId}" is a member; if that is this node, it needs a token for its name ("dure node token ${nodeId}")`;
+    }
+    entry.usedBy = nodeId;
+    return undefined;
+  }
+
+  async #sign({ nodeId, publicKey }: SignRequest): Promise<SignAnswer | SignRefusal> {
+    const { authority } = this.#parts.security;
+    if (authority === undefined) return { problem: 'this member does not hold the key of the authority' };
+    const { signNode } = await import('../../adapters/net/certificate-authority.ts');
+    const key = createPublicKey(String(publicKey)).export({ type: 'spki', format: 'pem' }).toString();
+    return { certificate: signNode(authority, nodeId, key), authority: authority.cert };
+  }
+}
+
+function hashOf(secret: string): string {
+  return createHash('sha256').update(secret).digest('base64url');
+}

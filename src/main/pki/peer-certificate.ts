@@ -1,0 +1,235 @@
+/**
+ * The certificate that a node shows other nodes: found, asked for or made at its start, kept up to date while it runs, and what
+ * stands on it: TLS, and the signing of newcomers by those members that hold the key of the authority.
+ *
+ * A certificate of the cluster's own lasts a year, and is renewed in the last third of it: by the node itself if it
+ * holds the authority, else by a member that does, which knows the node by the certificate of before.
+ */
+
+import { X509Certificate } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync } from 'node:fs';
+import { dirname } from 'node:path';
+import type { Signed } from '../../adapters/net/certificate-authority.ts';
+import { Certificates } from '../../adapters/net/certificates.ts';
+import { HTTP_PROTOCOL, NEWCOMER_PROTOCOL, namesIn, PeerTls } from '../../adapters/net/peer-tls.ts';
+import { writeDurably } from '../../adapters/storage/durable-file.ts';
+import type { PeerCertificateView } from '../../http/certificate.ts';
+import type { NodeApi } from '../../node/api/api.ts';
+import type { Log } from '../../ports/log.ts';
+import type { PeerAddress } from '../../ports/transport.ts';
+import { decodeTopology } from '../../topology/codec.ts';
+import type { CallTls } from '../common/call-tls.ts';
+import { EXIT } from '../common/exit-codes.ts';
+import { addressWords } from '../common/http-call.ts';
+import { StartError } from '../common/start-error.ts';
+import type { NodeConfig } from '../config/config.ts';
+import type { Confirm, PeerSpeech } from '../process/joining.ts';
+import { Newcomers } from './enrollment.ts';
+import { authorityIn, type OwnFiles, publicKeyOf, signOwn, stateOf } from './peer-files.ts';
+import {
+  askByToken,
+  askMember,
+  askToSign,
+  type SignAnswer,
+  type TopologyAnswer,
+  type TopologyRequest,
+} from './signing.ts';
+
+export interface PeerCertificateParts {
+  readonly config: NodeConfig;
+  readonly files: OwnFiles;
+  /** The cluster makes it, and not somebody else. */
+  readonly isOwn: boolean;
+  readonly log: Log;
+}
+
+/** Between two looks whether the certificate is to be renewed, milliseconds. */
+const lookEveryMs = 3_600_000;
+/** From the start to the first, milliseconds: the others are reached by then. */
+const firstLookMs = 10_000;
+
+export class PeerCertificate {
+  readonly #parts: PeerCertificateParts;
+  readonly certificates: Certificates;
+  readonly tls: PeerTls;
+  #timer: NodeJS.Timeout | undefined;
+
+  private constructor(parts: PeerCertificateParts, certificates: Certificates) {
+    this.#parts = parts;
+    this.certificates = certificates;
+    const isRequired = parts.config.insecure !== true;
+    this.tls = new PeerTls({ certificates, isRequired, log: parts.log });
+  }
+
+  /** @throws StartError; Error, in words, for files that cannot be used */
+  static async open(parts: PeerCertificateParts): Promise<PeerCertificate> {
+    const { files, isOwn, log } = parts;
+    if (isOwn) await findOwn(parts);
+    const { authorityFile: clientAuthorityFile, certificateFile, keyFile } = files;
+    return new PeerCertificate(
+      parts,
+      await Certificates.open({ certificateFile, keyFile, clientAuthorityFile }, log),
+    );
+  }
+
+  get speaks(): PeerSpeech {
+    return this.tls.isRequired ? 'tls' : 'both';
+  }
+
+  /** Undefined while plain text is allowed: other members may have no certificate that this node can verify. */
+  get dialPeer(): CallTls['dialPeer'] {
+    return this.tls.isRequired ? (host, port) => this.tls.dial(host, port, HTTP_PROTOCOL) : undefined;
+  }
+
+  /** @throws StartError if members would refuse this node's certificate because it names another node */
+  checkName(): void {
+    const { config, files } = this.#parts;
+    const names = namesIn(new X509Certificate(this.certificates.now.cert).subjectAltName);
+    if (!this.tls.isRequired || names.includes(config.nodeId)) return;
+    throw new StartError(
+      EXIT.config,
+      `The certificate in ${files.certificateFile} lacks the DNS name "${config.nodeId}" (nodeId), so the members would refuse this node. It has not joined.`,
+    );
+  }
+
+  /** The authority, if this node holds its key and may sign. */
+  get authority(): Signed | undefined {
+    return authorityIn(this.#parts.files);
+  }
+
+  /**
+   * Lets newcomers in, and keeps the certificate up to date, from now on.
+   * @param unproven see `TcpTransport.unproven`
+   * @returns what operators are shown
+   */
+  attend(
+    node: Pick<NodeApi, 'topology'>,
+    unproven: () => ReadonlyMap<string, string> | undefined,
+  ): PeerCertificateView {
+    const { config, isOwn, log } = this.#parts;
+    const newcomers = new Newcomers({ config, security: this, topology: () => node.topology, log });
+    if (isOwn) this.#keep(() => node.topology.members);
+    return {
+      isRequired: this.tls.isRequired,
+      certificates: this.certificates,
+      isOwn,
+      get unproven() {
+        return unproven() ?? new Map();
+      },
+      makeToken: (id) => newcomers.makeToken(id),
+    };
+  }
+
+  /**
+   * What somebody tells over HTTP of who the members are counts only if a member that proves who it is says so. Undefined where plain
+   * text will do.
+   */
+  get confirm(): Confirm | undefined {
+    if (!this.tls.isRequired) return undefined;
+    return async (told, address, waitMs) => {
+      const others = told.members.filter(({ id }) => id !== this.#parts.config.nodeId);
+      const member =
+        others.find(({ host, httpPort }) => addressWords(host, httpPort) === address) ?? others[0];
+      if (member === undefined) throw new Error('there is no member that could prove it');
+      const { id, host, peerPort } = member;
+      const socket = this.tls.dial(host, peerPort, NEWCOMER_PROTOCOL);
+      const request: TopologyRequest = { topology: true };
+      const answer = await askMember<TopologyAnswer>(
+        socket,
+        () => this.tls.faultOf(socket, id),
+        request,
+        waitMs,
+      );
+      if (typeof answer.topology === 'string') return decodeTopology(Buffer.from(answer.topology, 'base64'));
+      throw new Error(`${id} does not prove who it is at ${addressWords(host, peerPort)}: ${answer.problem}`);
+    };
+  }
+
+  /** Renews the certificate when it is time. @param members who may be asked, as of now */
+  #keep(members: () => readonly PeerAddress[]): void {
+    const lookIn = (ms: number): void => {
+      this.#timer = setTimeout(() => {
+        const looked = this.#timer;
+        void this.renew(members()).finally(() => this.#timer === looked && lookIn(lookEveryMs));
+      }, ms).unref();
+    };
+    lookIn(firstLookMs);
+  }
+
+  /** Renews the certificate if it is time. Never throws. */
+  async renew(members: readonly PeerAddress[]): Promise<void> {
+    const { files, config, log } = this.#parts;
+    const problems: string[] = [];
+    try {
+      if (stateOf(files) === 'good') return;
+      const { authority } = this;
+      if (authority !== undefined) {
+        await signOwn(files, authority, config.nodeId);
+        return;
+      }
+      const request = { nodeId: config.nodeId, publicKey: await publicKeyOf(files) };
+      for (const { id, host, peerPort } of members) {
+        if (id === config.nodeId) continue;
+        const socket = this.tls.dial(host, peerPort, NEWCOMER_PROTOCOL);
+        const answer = await askToSign(socket, () => this.tls.faultOf(socket, id), request);
+        if ('certificate' in answer) {
+          writeAnswer(files, answer);
+          return;
+        }
+        problems.push(`${id}: ${answer.problem}`);
+      }
+    } catch (error) {
+      problems.push((error as Error).message);
+    }
+    log.write('warn', 'certificate-not-renewed', {
+      problems: problems.join('; '),
+      expiresAt: new Date(this.certificates.now.expiresAt).toISOString(),
+    });
+  }
+
+  close(): void {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    this.certificates.close();
+  }
+}
+
+/** Sees to it that there is a certificate that can be used. @throws StartError; Error */
+async function findOwn({ config, files, log }: PeerCertificateParts): Promise<void> {
+  const state = stateOf(files);
+  if (state === 'good') return;
+  const { joinToken, nodeId } = config;
+  const authority = authorityIn(files);
+  if (authority !== undefined) {
+    await signOwn(files, authority, nodeId);
+    return;
+  }
+  // The others renew it as soon as this node is among them.
+  if (state === 'due') return;
+  if (joinToken === undefined) {
+    const what =
+      state === 'none'
+        ? 'has no certificate for other nodes'
+        : 'has a certificate that has expired, or is of no use';
+    throw new StartError(EXIT.config, `${nodeId} ${what}. ${adviceOf(nodeId)}`);
+  }
+  const answer = await askByToken(joinToken, { nodeId, publicKey: await publicKeyOf(files) });
+  if ('problem' in answer) {
+    const what = `${nodeId} got no certificate from ${joinToken.signer}: ${answer.problem}`;
+    throw new StartError(EXIT.failed, `${what}. ${adviceOf(nodeId)}`);
+  }
+  writeAnswer(files, answer);
+  log.write('info', 'certificate-received', { from: joinToken.signer });
+}
+
+function adviceOf(nodeId: string): string {
+  return `Start it with --join and a new token, which "dure node token ${nodeId}" gives where a member runs.`;
+}
+
+function writeAnswer(files: OwnFiles, { certificate, authority }: SignAnswer): void {
+  mkdirSync(dirname(files.certificateFile), { recursive: true, mode: 0o700 });
+  if (!existsSync(files.authorityFile) || readFileSync(files.authorityFile, 'utf8') !== authority) {
+    writeDurably(files.authorityFile, authority);
+  }
+  writeDurably(files.certificateFile, certificate);
+}

@@ -1,0 +1,107 @@
+/**
+ * Asks the owners of a slot whether this node still leads it. If a majority says so, no other node can have decided anything
+ * before they were asked: what was read is the newest. No disk is touched.
+ */
+
+import { OwnerBits } from '../../coordinator/owner-bits.ts';
+import type { Plan } from '../../coordinator/plan.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import { writeFlushMarks } from '../../replica/flush-marks.ts';
+import { CONFIRM, writeSlotBallot } from '../../wire/record-messages.ts';
+import type { Link } from '../peers/links.ts';
+import type { NodeContext } from '../shared/context.ts';
+import { Flight } from '../shared/in-flight-requests.ts';
+import type { Lead } from './leadership.ts';
+import { mayVote } from './leadership.ts';
+
+export class ConfirmFlight extends Flight {
+  readonly #context: NodeContext;
+  readonly #lead: Lead;
+  readonly #r: number;
+  readonly #plan: Plan;
+  readonly #confirmed: OwnerBits;
+  readonly #waiting: OwnerBits;
+  readonly #done: (isHeld: boolean) => void;
+  #isOver = false;
+
+  constructor(
+    context: NodeContext,
+    lead: Lead,
+    r: number,
+    deadline: number,
+    done: (isHeld: boolean) => void,
+  ) {
+    super(deadline);
+    this.#context = context;
+    this.#lead = lead;
+    this.#r = r;
+    this.#done = done;
+    this.#plan = context.plans.of(lead.slot);
+    this.#confirmed = new OwnerBits(this.#plan);
+    this.#waiting = new OwnerBits(this.#plan);
+  }
+
+  start(): void {
+    const { flights, links, self } = this.#context;
+    const { slot, ballot, flushes } = this.#lead;
+    flights.add(this);
+    // A lead that this node lost to itself is not there any more: see `StrictSlots.lead`.
+    if (mayVote(this.#context, slot)) this.#confirmed.add(self);
+    for (const peer of this.#plan.remotesLive) {
+      const writer = links.writerTo(peer);
+      if (writer === undefined) continue;
+      this.#waiting.add(peer);
+      writeSlotBallot(writer, CONFIRM, this.id, slot, ballot);
+      writeFlushMarks(writer, flushes);
+    }
+    this.#check();
+  }
+
+  override readEqual({ member: { id: peer } }: Link): void {
+    if (this.#waiting.delete(peer)) this.#confirmed.add(peer);
+    this.#check();
+  }
+
+  outbid(_peer: NodeId): void {
+    this.#finish(false);
+  }
+
+  /** An owner knows a later flush. It counts as a no only if this node cannot believe in that one. */
+  override readFlushedUpTo(link: Link): void {
+    const { slot, flushes } = this.#lead;
+    if (this.#context.replica.flushes.isAbove(slot, flushes)) this.#finish(false);
+    else this.peerLost(link.member.id);
+  }
+
+  override refusedBy(peer: NodeId): void {
+    this.peerLost(peer);
+  }
+
+  override peerLost(peer: NodeId): void {
+    if (this.#waiting.delete(peer)) this.#check();
+  }
+
+  override peerReborn(peer: NodeId): void {
+    if (this.#confirmed.has(peer)) this.#finish(false);
+  }
+
+  override topologyChanged(): void {
+    this.#finish(false);
+  }
+
+  override expire(): void {
+    this.#finish(false);
+  }
+
+  #check(): void {
+    if (this.#confirmed.isQuorum(this.#r, false)) this.#finish(true);
+    else if (!this.#confirmed.isQuorum(this.#r, false, this.#waiting)) this.#finish(false);
+  }
+
+  #finish(isHeld: boolean): void {
+    if (this.#isOver) return;
+    this.#isOver = true;
+    this.#context.flights.remove(this);
+    this.#done(isHeld);
+  }
+}

@@ -1,0 +1,98 @@
+/**
+ * Takes over what another owner promised and took of the slots of a partition: after this node lost its disk, and when the
+ * partition moves here. Done when it is durable.
+ */
+
+import { CodedError, type ErrorCode } from '../../base/errors.ts';
+import type { Ballot } from '../../paxos/ballot.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { RedoRecord, RedoRecords } from '../../replica/redo-records.ts';
+import { writeFamilyHead } from '../../wire/messages.ts';
+import { FETCH } from '../../wire/record-messages.ts';
+import type { NodeContext } from '../shared/context.ts';
+import { observeRow } from '../shared/context.ts';
+import { Flight } from '../shared/in-flight-requests.ts';
+import { learnFlushes } from './flushes.ts';
+
+/** A partition has few slots, and records are small. */
+const timeoutMs = 5000;
+
+export class FetchFlight extends Flight {
+  readonly #context: NodeContext;
+  readonly #records: RedoRecords;
+  readonly #partition: number;
+  readonly #peer: NodeId;
+  readonly #done: (error: CodedError | undefined) => void;
+  /** Answers that are not durable yet, and the end of them. */
+  #pending = 1;
+  #isOver = false;
+
+  constructor(
+    context: NodeContext,
+    records: RedoRecords,
+    partition: number,
+    peer: NodeId,
+    done: (error: CodedError | undefined) => void,
+  ) {
+    super(context.now() + timeoutMs);
+    this.#context = context;
+    this.#records = records;
+    this.#partition = partition;
+    this.#peer = peer;
+    this.#done = done;
+  }
+
+  start(): void {
+    const { flights, links } = this.#context;
+    const writer = links.writerTo(this.#peer);
+    flights.add(this);
+    // No client waits for it.
+    flights.noteAnswered(this);
+    if (writer === undefined) {
+      this.#fail('unavailable');
+      return;
+    }
+    writeFamilyHead(writer, FETCH, this.id);
+    writer.u16(this.#partition);
+  }
+
+  fetched(slot: number, promised: Ballot, record: RedoRecord | undefined): void {
+    if (this.#isOver) return;
+    for (const row of record?.rows.values() ?? []) observeRow(this.#context, row);
+    if (record !== undefined) learnFlushes(this.#context, record.flushes);
+    this.#pending++;
+    const stored = (error: CodedError | undefined): void => {
+      if (error !== undefined) this.#fail(error.code);
+      else this.fetchedAll();
+    };
+    this.#records.adopt(slot, promised, record, { stored });
+  }
+
+  /** One thing less to wait for. */
+  fetchedAll(): void {
+    if (--this.#pending === 0) this.#finish(undefined);
+  }
+
+  override peerLost(peer: NodeId): void {
+    if (peer === this.#peer) this.#fail('unavailable');
+  }
+
+  override peerReborn(peer: NodeId): void {
+    if (peer === this.#peer) this.#fail('unavailable');
+  }
+
+  override expire(): void {
+    this.#fail('deadline-exceeded');
+  }
+
+  #fail(code: ErrorCode): void {
+    this.#finish(new CodedError(code, 'none', 'the redo records of a partition could not be fetched'));
+  }
+
+  #finish(error: CodedError | undefined): void {
+    if (this.#isOver) return;
+    this.#isOver = true;
+    this.#context.flights.remove(this);
+    this.#done(error);
+  }
+}

@@ -1,0 +1,144 @@
+/**
+ * Rows that the read quorum of a round may have missed.
+ *
+ * A delete that finds no key writes nothing, so it is lost if the key is on a replica that was not asked. That can happen where R+W<=N,
+ * where fallback nodes acknowledged the write, and where replicas evict rows independently. Writing a tombstone for every absent key
+ * would fill storage and abort WATCH. Instead the round asks all owners. If some do not answer, storage that evicts gets a tombstone
+ * all the same, and elsewhere the delete is deferred (`deferred-deletes.ts`).
+ */
+
+import { isSerial, quorumOf } from '../../../coordinator/policy.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { rowKeySlot } from '../../../rows/key.ts';
+import { mergeRows } from '../../../rows/merge.ts';
+import { isRowIntact, isRowLive, type Row, rowStamp, STAMP_NONE } from '../../../rows/row.ts';
+import { writeRead } from '../../../wire/messages.ts';
+import type { Link } from '../../peers/links.ts';
+import { type NodeContext, observeStamp } from '../../shared/context.ts';
+import { Flight } from '../../shared/in-flight-requests.ts';
+import { isSiblingsPolicy } from '../visible-value.ts';
+import type { KeyState } from './transaction-view.ts';
+
+/** A slow owner may delay a round by one part in so many of the time that the round has left. */
+const patienceShare = 10;
+
+/** Whether an acknowledged write of the key may be stored only on nodes that its read did not ask. */
+function mayBeUnseen({ n, replica, topology }: NodeContext, { policy }: KeyState): boolean {
+  const unasked = n - quorumOf(policy.r, n);
+  if (!policy.strict && topology.members.length > n) return true;
+  return unasked >= (replica.evicts ? 1 : quorumOf(policy.w, n));
+}
+
+/** Whether the round must ask all owners for a key before it writes. Call after its programs have run. */
+export function needsAllOwners(context: NodeContext, state: KeyState): boolean {
+  const { evicts } = context.replica;
+  if (state.ownersUnheard !== undefined || !(evicts || state.isDeletedUnseen)) return false;
+  if (state.isBlind || state.error !== undefined || isSerial(state.policy, context.n)) return false;
+  // Eviction makes misses routine, so there every command asks: HDEL and EXPIRE must not be lost either.
+  return !isRowLive(state.row, context.wall()) && mayBeUnseen(context, state);
+}
+
+/** Whether the delete of a key that no replica showed must leave a tombstone. */
+export function needsTombstone(context: NodeContext, state: KeyState): boolean {
+  if (!state.isDeletedUnseen || state.written !== undefined || !context.replica.evicts) return false;
+  // The leader of a linearizable key asks no further replicas.
+  if (isSerial(state.policy, context.n)) return mayBeUnseen(context, state);
+  return (state.ownersUnheard ?? 0) > 0 && !isSiblingsPolicy(state.policy);
+}
+
+/** Whether the delete of a key that no replica showed must be deferred: so many nodes are silent that they may have acknowledged a write. */
+export function needsDeferral(context: NodeContext, state: KeyState): boolean {
+  const { n, topology, links, plans, self } = context;
+  const { policy, ownersUnheard } = state;
+  if (ownersUnheard === undefined || state.written !== undefined || isSiblingsPolicy(policy)) return false;
+  const { replicas } = plans.of(rowKeySlot(state.rowKey));
+  const mayHoldHint = (id: NodeId): boolean => id !== self && !replicas.includes(id) && !links.isLive(id);
+  const fallbacks = policy.strict ? 0 : topology.members.filter(({ id }) => mayHoldHint(id)).length;
+  return ownersUnheard + fallbacks >= quorumOf(policy.w, n);
+}
+
+/** Asks all other live owners for a row. It never fails: an owner that is slow or refuses counts as unheard. */
+export class OwnersFlight extends Flight {
+  readonly #context: NodeContext;
+  readonly #state: KeyState;
+  readonly #done: (row: Row | undefined, unheard: number) => void;
+  readonly #waiting: Set<NodeId> = new Set();
+  #row: Row | undefined;
+  #unheard = 0;
+
+  /**
+   * @param deadline that of the round, monotonic
+   * @param done is given the row of `state` merged with all answers, and the number of owners that did not answer
+   */
+  constructor(
+    context: NodeContext,
+    state: KeyState,
+    deadline: number,
+    done: (row: Row | undefined, unheard: number) => void,
+  ) {
+    super(context.now() + (deadline - context.now()) / patienceShare);
+    this.#context = context;
+    this.#state = state;
+    this.#done = done;
+    this.#row = state.row;
+  }
+
+  start(): void {
+    const { flights, links, plans, readiness, now } = this.#context;
+    const { rowKey, stamp = STAMP_NONE } = this.#state;
+    const slot = rowKeySlot(rowKey);
+    const plan = plans.of(slot);
+    const isOwnRead = plan.selfIsReplica && (readiness.isWhole || readiness.mayAnswer(slot, false));
+    this.#unheard = plan.replicas.length - (isOwnRead ? 1 : 0);
+    flights.add(this);
+    for (const peer of plan.remotesLive) {
+      const writer = links.writerTo(peer);
+      if (writer === undefined) continue;
+      this.#waiting.add(peer);
+      writeRead(writer, this.id, this.deadline - now(), false, rowKey, stamp, false, false, true);
+    }
+    if (this.#waiting.size === 0) this.expire();
+  }
+
+  #heard(peer: NodeId, hasAnswered: boolean): void {
+    if (!this.#waiting.delete(peer)) return;
+    if (hasAnswered) this.#unheard--;
+    if (this.#waiting.size === 0) this.expire();
+  }
+
+  override readRow(link: Link, row: Row): void {
+    const { rowKey } = this.#state;
+    const isIntact = isRowIntact(rowKey, row);
+    if (isIntact && !this.#context.replica.isFlushed(rowKey, row)) {
+      observeStamp(this.#context, rowStamp(row));
+      this.#row = this.#row === undefined ? row : mergeRows(rowKey, this.#row, row);
+    }
+    this.#heard(link.member.id, isIntact);
+  }
+
+  override readEqual(link: Link): void {
+    this.#heard(link.member.id, true);
+  }
+
+  override readStamp(link: Link): void {
+    this.#heard(link.member.id, true);
+  }
+
+  override readFlushedUpTo(link: Link): void {
+    this.#heard(link.member.id, true);
+  }
+
+  override refusedBy(peer: NodeId): void {
+    this.#heard(peer, false);
+  }
+
+  override peerLost(peer: NodeId): void {
+    this.#heard(peer, false);
+  }
+
+  override expire(): void {
+    this.#waiting.clear();
+    this.#context.flights.remove(this);
+    this.#done(this.#row, this.#unheard);
+  }
+}
