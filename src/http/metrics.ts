@@ -437,9 +437,9 @@ interface HistogramData {
 }
 
 /** Shows a histogram that is kept elsewhere, in buckets of our own. */
-abstract class KeptHistogram extends Histogram {
+abstract class KeptHistogram extends Histogram<string> {
   /** Has the name and the type, and no values. */
-  readonly #empty: Histogram;
+  readonly #empty: Histogram<string>;
   readonly #name: string;
 
   constructor(name: string, help: string) {
