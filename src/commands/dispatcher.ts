@@ -1,13 +1,12 @@
 /**
- * Dispatcher: from the arguments a client sent to the reply it gets.
+ * The dispatcher takes a command from its arguments to its reply.
  *
- * It looks the command up in the table, refuses what is malformed or not allowed in Redis' own words, keeps the order of
- * what one client asks where that can be seen (`src/commands/core/pipeline-order.ts`), and hands the rest to a handler.
+ * It looks the command up, rejects malformed or forbidden commands with the errors of Redis, orders the
+ * commands of each connection (`src/commands/core/pipeline-order.ts`), and calls the handler.
  *
- * The server may hand in the commands of a pipeline one after the other without waiting for replies, and
- * sends the replies in the order of the commands, whatever order they are completed in. A reply must be
- * encoded when it is complete and all before it are, not later: HELLO changes the protocol of what
- * follows it.
+ * The server may submit pipelined commands without waiting for replies. It sends the replies in command
+ * order, whatever order they complete in. A reply must be encoded as soon as it and all earlier replies are
+ * complete, because HELLO changes the protocol of the replies after it.
  */
 
 import { assert } from '../base/assert.ts';
@@ -51,7 +50,7 @@ import { holdMessagesBehind, refusalOfListener } from './pubsub/commands.ts';
 import { NOT_QUEUED, performTogether } from './transactions/commands.ts';
 
 const noKeys: readonly ByteString[] = [];
-/** What Redis shows of the name and of the arguments of a command it does not know, bytes. */
+/** How many bytes of an unknown command's name, and of its arguments, Redis quotes in the error. */
 const unknownBytesShown = 128;
 const errorNested = errorReply('ERR DURE.WITH stands before a command, not before another DURE.WITH');
 const errorOverfull = errorReply(
@@ -69,12 +68,12 @@ const errorSelectInTransaction = errorReply(
 );
 const QUEUED = new SimpleString('QUEUED');
 
-/** Scripts of a pipeline that are carried out as one program: it holds its node while it runs. */
+/** The most pipelined scripts batched into one transaction, which blocks its node while it runs. */
 const scriptsTogetherMax = 16;
 
 export class Dispatcher implements CallRunner {
   readonly context: CommandContext;
-  /** DURE.WITH, which is no command of its own but stands before one. */
+  /** DURE.WITH, which is a prefix rather than a command. */
   readonly #with: Command;
   readonly #prefix = new PolicyPrefix();
   readonly waiting: WaitingClients;
@@ -106,17 +105,17 @@ export class Dispatcher implements CallRunner {
     return this.context.statistics;
   }
 
-  /** What GET may answer, for the server's buffers. */
+  /** The largest reply to GET, for sizing the server's buffers. */
   get replyBytesMax(): number {
     return this.context.node.pairBytesMax;
   }
 
   /**
    * Executes a command.
-   *
-   * @param args the name and its arguments, at least one. Nothing of them is kept: their bytes may change afterwards
-   * @param complete called exactly once, perhaps before `execute` returns; with `undefined` where the
-   *   client asked for silence. Bytes that it is given then are good until the next command is executed.
+   * @param args the command name and its arguments. They are not retained, so the caller may reuse their
+   *   bytes
+   * @param complete called exactly once, possibly before `execute` returns, with `undefined` if the client
+   *   disabled replies. The bytes of the reply are valid until the next command is executed
    */
   execute(session: Session, args: readonly Uint8Array[], complete: Complete): void {
     if (session.gate.isShut) {
@@ -134,7 +133,7 @@ export class Dispatcher implements CallRunner {
     else this.#enter(session, command, args, undefined, complete);
   }
 
-  /** Reads the policy that stands before a command, and executes that with it. */
+  /** Parses the `DURE.WITH` prefix, and executes the command after it under that policy. */
   #executeWith(session: Session, args: readonly Uint8Array[], complete: Complete): void {
     const { table, node } = this.context;
     const prefix = this.#with;
@@ -157,7 +156,10 @@ export class Dispatcher implements CallRunner {
     this.#enter(session, command, own, read.options, complete);
   }
 
-  /** @param options how its requests are made, where a prefix said it for this command alone */
+  /**
+   * Validates a command and adds it to the connection's pipeline.
+   * @param options the request options from `DURE.WITH`, if any
+   */
   #enter(
     session: Session,
     found: Command | undefined,
@@ -203,7 +205,7 @@ export class Dispatcher implements CallRunner {
     session.lane.enter(call);
   }
 
-  /** True if the command was answered by its short cut. */
+  /** Tries the command's fast path, and returns true if that replied. */
   #answerNow(
     session: Session,
     command: Command,
@@ -220,7 +222,7 @@ export class Dispatcher implements CallRunner {
     const { database, account } = session;
     if (account.rights !== undefined) {
       const asked = { command, args, keys: [byteString(bytes)] };
-      // Why not is said, and noted, where its turn comes.
+      // The regular path reports and logs the denial, in pipeline order.
       if (options !== undefined || account.rights.denialOf(asked) !== undefined) return false;
     }
     const key = database === 0 ? byteString(bytes) : databasePrefix(database) + byteString(bytes);
@@ -240,7 +242,7 @@ export class Dispatcher implements CallRunner {
     return true;
   }
 
-  /** A call's turn has come. */
+  /** Runs a call once pipeline order allows it to start. */
   run(call: Call): void {
     const { session, command } = call;
     if (mayBeHeld(call)) {
@@ -284,7 +286,10 @@ export class Dispatcher implements CallRunner {
     }
   }
 
-  /** Runs an update as one program with the commands of its slot that wait behind it in the pipeline: all take one round trip. */
+  /**
+   * Runs an update and the same-slot commands queued behind it as one transaction, in one round trip. Returns
+   * false if there is nothing to batch.
+   */
   #runTogether(call: Call): boolean {
     const { keys, node, session } = call;
     if (session.lane.waiting === 0) return false;
@@ -296,10 +301,10 @@ export class Dispatcher implements CallRunner {
     return true;
   }
 
-  /** Takes from the pipeline what can be carried out with a call. */
+  /** Dequeues the commands that can be batched with a call. */
   #takeFollowers(call: Call, slot: number): readonly Call[] {
     const { session } = call;
-    // What is read in passing would not be tracked.
+    // Batched reads would bypass client-side caching tracking.
     if (session.tracking !== undefined || !mayShareProgram(call)) return [];
     let bytes = bytesOfArguments(call);
     let scripts = isScript(call) ? 1 : 0;
@@ -356,7 +361,10 @@ export class Dispatcher implements CallRunner {
     this.#leave(call);
   }
 
-  /** A call is over. What waits behind one that changed the database begins now. */
+  /**
+   * Removes a completed call from the pipeline, and releases the commands that waited for its change of
+   * database.
+   */
   #leave(call: Call): void {
     const { session, command } = call;
     session.lane.leave(call);
@@ -364,7 +372,8 @@ export class Dispatcher implements CallRunner {
   }
 
   /**
-   * Answers without running anything, yet in its turn: CLIENT REPLY may be waiting before it.
+   * Replies with an error without executing anything. The reply keeps pipeline order, because a CLIENT REPLY
+   * may be queued before it.
    */
   #refuse(session: Session, command: Command | undefined, reply: ErrorReply, complete: Complete): void {
     const { lane } = session;
@@ -375,7 +384,7 @@ export class Dispatcher implements CallRunner {
       afterWrites: false,
       overlaps: false,
       start: () => {
-        // What policies there may be is nothing for strangers.
+        // Do not reveal to unauthenticated clients which policies are valid.
         const isPrivate = command === this.#with && !session.authenticated;
         const said = isPrivate ? ERROR_NO_AUTH : command?.fullName === 'exec' ? abortedBy(reply) : reply;
         this.#reject(session, command, said);
@@ -394,19 +403,23 @@ export class Dispatcher implements CallRunner {
   }
 }
 
-/** Why a command is not begun, whatever it says: by the state of its connection, or of the node's buffers. */
+/**
+ * Returns an error if the state of the connection or of the node's buffers forbids the command, whatever its
+ * arguments.
+ */
 function refusalOf(session: Session, command: Command): ErrorReply | undefined {
   if (!session.authenticated) return command.beforeAuth ? undefined : ERROR_NO_AUTH;
   if (session.listener !== undefined) {
     const refusal = refusalOfListener(session, command);
     if (refusal !== undefined) return command.fullName === 'exec' ? abortedBy(refusal) : refusal;
   }
-  // Only what asks for data: were MULTI, SELECT or CLIENT REPLY refused, what follows would be taken for something else.
+  // Reject only data commands: rejecting MULTI, SELECT or CLIENT REPLY would change the meaning of the
+  // commands after it.
   if (!command.takesPolicy) return undefined;
   return session.link.overfull ? errorOverfull : undefined;
 }
 
-/** Why a call's user may not give it. An EXEC that is refused ends its transaction. */
+/** Returns an error if the ACL denies the call. A denied EXEC discards its transaction. */
 function forbidden(call: Call): ErrorReply | undefined {
   const refusal = refusalByRights(call);
   if (refusal === undefined || call.command.fullName !== 'exec') return refusal;
@@ -414,22 +427,28 @@ function forbidden(call: Call): ErrorReply | undefined {
   return abortedBy(refusal);
 }
 
-/** Whether a command is a read-modify-write that can share a program with others. A program has one policy, so not under `DURE.WITH`. */
+/**
+ * Returns true for a read-modify-write that can be batched with others. A transaction has one policy, so
+ * `DURE.WITH` prevents batching.
+ */
 function isUpdate(call: Call): boolean {
   const { mode, barrier, isOverridden, command } = call;
   return mode === 'update' && !barrier && !isOverridden && VALUE_GROUPS.has(command.spec.group);
 }
 
-/** Whether it runs a script or function that says which keys it uses. */
+/** Returns true if the call runs a script or function with declared keys. */
 function isScript({ command, keys, isOverridden }: Call): boolean {
   return command.spec.group === 'scripting' && keys.length > 0 && !isOverridden;
 }
 
-/** Whether it waits for the input behind it: what works on the same slot can then take the same round trip. */
+/**
+ * Returns true if the call should wait for the rest of the buffered input, so that commands on the same slot
+ * can share its round trip.
+ */
 function mayBeHeld(call: Call): boolean {
   const { hasMoreInput, replyMode, queued, listener } = call.session;
   if (!hasMoreInput || replyMode !== 'on' || queued !== undefined) return false;
-  // The commands of a subscriber must start in their order: see `src/commands/core/message-order.ts`.
+  // A subscriber's commands must start in order; see `src/commands/core/message-order.ts`.
   return (listener === undefined || listener.size === 0) && (isUpdate(call) || isScript(call));
 }
 
@@ -441,7 +460,7 @@ function noteKeys(activity: Activity, { keys, command }: Call): void {
   for (const key of keys) activity.noteKey(key, command.flags.has('write'));
 }
 
-/** Whether it reads the value of a key, or what is known of it in the row. */
+/** Returns true if the call only reads a key's value or row metadata. */
 function isPlainRead({ command, mode, isOverridden }: Call): boolean {
   const isOfValue = VALUE_GROUPS.has(command.spec.group) && !command.fullName.includes('|');
   return mode === 'read' && !isOverridden && !command.barrier && isOfValue;
@@ -451,7 +470,7 @@ function bytesOfArguments({ args }: Call): number {
   return args.reduce((sum, { length }) => sum + length + 4, 0);
 }
 
-/** Keeps a command for EXEC. @returns why not, or undefined */
+/** Queues a command for EXEC. Returns an error if it cannot be queued. */
 function queue(call: Call): ErrorReply | undefined {
   const { session, command, args, keys } = call;
   if (call.isOverridden) return errorWithInTransaction;
@@ -462,13 +481,13 @@ function queue(call: Call): ErrorReply | undefined {
   return session.queued!.add({ index: command.index, args, keys }) ? undefined : errorTransactionTooLarge;
 }
 
-/** What a refused EXEC is answered: it ends the transaction. */
+/** Returns the reply to a rejected EXEC, which discards the transaction. */
 function abortedBy(reply: ErrorReply): ErrorReply {
   const why = reply.code === 'ERR' ? reply.message : reply.text;
   return new ErrorReply('EXECABORT', `Transaction discarded because of: ${why}`);
 }
 
-/** Whether the command that begins to run now is to be silent, by an earlier CLIENT REPLY. */
+/** Returns true if CLIENT REPLY suppresses the reply to the starting command. Consumes a SKIP. */
 function takeMuted(session: Session): boolean {
   if (session.replyMode === 'on') return false;
   if (session.replyMode === 'skip-next') session.replyMode = 'on';
@@ -487,7 +506,7 @@ function unknownCommand(args: readonly Uint8Array[]): ErrorReply {
   return errorReply(`ERR unknown command '${name}', with args beginning with: ${shown}`);
 }
 
-/** What a client sent, as Redis shows it in an error: up to the first zero byte, and not too long. */
+/** Formats client input as Redis quotes it in an error: truncated at the first zero byte or at `bytesMax`. */
 function shownText(bytes: Uint8Array, bytesMax: number): string {
   const zero = bytes.indexOf(0);
   return utf8Text(bytes.subarray(0, Math.min(bytesMax, zero < 0 ? bytes.length : zero)));
@@ -502,10 +521,13 @@ function noPolicy({ fullName }: Command): ErrorReply {
   return errorReply(`ERR '${fullName}' asks for no data, so no policy can be said for it by DURE.WITH`);
 }
 
-/** Arguments of commands that are soon done. */
+/** Holds the arguments of short-lived commands. */
 const slab = new Slab();
 
-/** Copies of the arguments, in one piece of memory: a command may have to wait. @param from for one that will not wait for long */
+/**
+ * Copies the arguments into one buffer, because the command may have to wait.
+ * @param from the slab to allocate from, for a short-lived command
+ */
 function copied(args: readonly Uint8Array[], from?: Slab): Uint8Array[] {
   let length = 0;
   for (const arg of args) length += arg.length;

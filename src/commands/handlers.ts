@@ -1,6 +1,4 @@
-/**
- * Handlers: what each command of the table does, by its full name (`get`, `client|list`).
- */
+/** The handler of every command, by full name (`get`, `client|list`). */
 
 import { ACL_HANDLERS } from './acl/commands.ts';
 import { BITS_HANDLERS } from './bitmaps/commands.ts';
@@ -97,7 +95,7 @@ export const HANDLERS: ReadonlyMap<string, Handler> = new Map(
     .map(([name, handler]) => [name, specs.has(name) ? atomically(specs.get(name)!, handler) : handler]),
 );
 
-/** The commands worth a short cut. */
+/** The commands that have a fast path. */
 export const INSTANTS: ReadonlyMap<string, InstantHandler> = new Map([
   ['get', getNow],
   ['set', setNow],

@@ -1,6 +1,4 @@
-/**
- * The table: every command Dure knows. What is not here is an unknown command, said as Redis says it.
- */
+/** The metadata of every command. Any other name gets the unknown-command error of Redis. */
 
 import { BITS_COMMANDS } from './bitmaps/metadata.ts';
 import { BLOCKING_COMMANDS } from './blocking/metadata.ts';

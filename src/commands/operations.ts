@@ -1,6 +1,7 @@
 /**
- * What a node is made with (`NodeOptions.updates`): the updates of single commands, and the programs that carry out
- * several on the keys of one slot, one after the other: those of a transaction, and those that a script calls.
+ * The operations that a node is configured with (`NodeOptions.updates`): the update functions of single
+ * commands, and the transaction functions that execute several commands in sequence on the keys of one slot,
+ * for MULTI/EXEC and for scripts.
  */
 
 import { assert, unreachable } from '../base/assert.ts';
@@ -63,7 +64,7 @@ import {
 import { type CommandRunner, TRANSACT_PROGRAM, transactProgram } from './transactions/conditional-batch.ts';
 import { ViewData } from './transactions/view-data.ts';
 
-/** Programs that commands ask for, in a transaction or script too. */
+/** The transaction functions that individual commands use, also inside MULTI/EXEC or a script. */
 const ofCommands: ReadonlyMap<string, Program> = new Map([
   [FILL_PROGRAM, FILL],
   [HYPERLOGLOG_PROGRAM, HYPERLOGLOG],
@@ -74,7 +75,10 @@ const table = new CommandTable(COMMANDS, HANDLERS, new Map());
 
 const beyond = 'a command of a transaction works on its keys alone' as never;
 
-/** Commands of a transaction or script work on their keys alone: there is no connection, and no node to ask. */
+/**
+ * Returns the context of commands inside a transaction or script. They can access only their keys, not the
+ * connection or the node.
+ */
 function contextOf(scripts: ScriptsContext, outbox: Published[]): CommandContext {
   return {
     table,
@@ -105,7 +109,7 @@ const noLink = { ...link, ...noBytes };
 /** Shared by all commands that need nothing of the caller's connection. */
 const sharedSession = new Session({ ...NO_CLIENT, authenticated: true }, noLink);
 
-/** A stand-in for the connection of a restricted user, so that ACL LOG can name it. */
+/** Returns a placeholder for the connection of a restricted user, so that ACL LOG can name it. */
 function sessionOf(rights: CallerRights, database: number): Session {
   const { client } = rights;
   const { id, address, localAddress, createdAt } = client;
@@ -126,19 +130,19 @@ function commandOf(args: readonly Uint8Array[]): Command {
   throw new CodedError('unsupported', 'fail', message);
 }
 
-/** Where the commands of a program are carried out: on keys that answer at once. */
+/** The environment of the commands in a transaction. Its `data` responds synchronously. */
 interface Workplace {
   readonly context: CommandContext;
   readonly data: KeysApi;
   readonly database: number;
   readonly protocol: 2 | 3;
-  /** For whom. */
+  /** The calling user. */
   readonly account: Account;
-  /** Set where a command may be a script of a restricted user. */
+  /** Set if a command may be a script of a restricted user. */
   readonly session?: Session | undefined;
 }
 
-/** Carries out one command, and gives its reply. */
+/** Executes one command and returns its reply. */
 function perform(
   { context, data, database, protocol, account, session = sharedSession }: Workplace,
   command: Command,
@@ -159,7 +163,7 @@ function perform(
   try {
     handler(call);
   } catch (error) {
-    // What ends the whole program, whatever the command made of it.
+    // A failure of the view aborts the whole transaction, however the command handled it.
     if (data instanceof ViewData && data.failure !== undefined) throw data.failure;
     if (error instanceof CommandError) return error.reply;
     if (error instanceof CodedError) return replyOfError(error);
@@ -169,10 +173,10 @@ function perform(
   return reply;
 }
 
-/** The last that was asked for: scripts of one user come one after the other. */
+/** Caches the last decoded account, because consecutive scripts usually come from one user. */
 let known: { readonly rights: Uint8Array; readonly account: Account } | undefined;
 
-/** A user as another node tells of it. */
+/** Returns the account for the permissions that the requesting node sent. */
 function accountOf(caller: CallerRights | undefined): Account {
   if (caller === undefined) return OWNER;
   const rights = caller.rules;
@@ -186,7 +190,7 @@ const errorNoServer = errorReply(
   'ERR this command is not available to scripts on a node that serves no clients',
 );
 
-/** Scripts as commands need them. What they do with their keys is done by the same handlers. */
+/** Creates a node's `ScriptsContext`. Commands that scripts call run through the regular handlers. */
 export function scriptsContext(engine: ScriptEngine<RespValue>, random: Random): ScriptsContext {
   const scripts: ScriptsContext = {
     engine,
@@ -215,7 +219,7 @@ export function scriptsContext(engine: ScriptEngine<RespValue>, random: Random):
       });
     },
   };
-  // Scripts run no scripts.
+  // Scripts cannot call scripts.
   const context = contextOf(scripts, []);
   return scripts;
 }
@@ -225,7 +229,7 @@ function isUnchanged(view: KeysView, { key, context: seen, isThere }: WatchedKey
   return now.versions.length > 0 === isThere && isSameChange(now.context, seen);
 }
 
-/** All classes of events: who hears of them is found out where they are told. */
+/** Collects all event classes; the node that publishes the events filters them. */
 const anyEvents = 0xffff;
 
 function commandRunner(scripts: ScriptsContext): CommandRunner {
@@ -239,10 +243,10 @@ function commandRunner(scripts: ScriptsContext): CommandRunner {
   };
 }
 
-/** What the commands of a transaction answer travels in one frame, as does what one does that was carried out elsewhere. */
+/** The replies of a transaction, or of a forwarded command, must fit in one peer frame. */
 const repliesBytesMax = 32 * 1024 * 1024;
 
-/** The program that carries out the commands of a transaction. */
+/** Returns the transaction function of MULTI/EXEC. */
 function transactionProgram(scripts: ScriptsContext, script: Program): Program {
   const outbox: Published[] = [];
   const context = contextOf(scripts, outbox);
@@ -273,7 +277,7 @@ function transactionProgram(scripts: ScriptsContext, script: Program): Program {
   return programOf(prepare);
 }
 
-/** Those that are watched and those of the commands, each once. */
+/** Returns the distinct keys of WATCH and of the commands. */
 function keysOfAll(
   watched: readonly WatchedKey[],
   steps: readonly Pick<Call, 'keys'>[],
@@ -293,7 +297,7 @@ function programOf(prepare: (args: readonly Uint8Array[]) => PreparedProgram): P
   };
 }
 
-/** The program that runs a script. */
+/** Returns the transaction function that runs a script. */
 function scriptProgram(scripts: ScriptsContext): Program {
   return programOf((args) => {
     const run = decodeScript(args);
@@ -310,7 +314,10 @@ function scriptProgram(scripts: ScriptsContext): Program {
   });
 }
 
-/** What a node is made with. @param scripts those of this node, see `scriptsContext` */
+/**
+ * Returns the value for `NodeOptions.updates`.
+ * @param scripts this node's context, from `scriptsContext`
+ */
 export function operationsOf(scripts: ScriptsContext): ReadonlyMap<string, UpdateFunction | Program> {
   const script = scriptProgram(scripts);
   return new Map<string, UpdateFunction | Program>([

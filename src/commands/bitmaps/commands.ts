@@ -1,5 +1,6 @@
 /**
- * Bits of strings: SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP and BITFIELD. Bit 0 is the highest of the first byte.
+ * Bitmap commands: SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP and BITFIELD. Bit 0 is the most significant bit of
+ * the first byte.
  */
 
 import { byteString, bytesOf } from '../../base/bytes.ts';
@@ -27,7 +28,10 @@ const errorReadOnly = errorReply('ERR BITFIELD_RO only supports the GET subcomma
 const bitsMax = 2 ** 32;
 const noBytes = new Uint8Array(0);
 
-/** @param bits of a field that begins at an offset given in fields (`#2`) */
+/**
+ * Parses a bit offset.
+ * @param bits the field width, which multiplies an offset of the form `#2`
+ */
 function offsetOf(bytes: Uint8Array, bits = 0): number {
   const text = byteString(bytes);
   const isCounted = bits > 0 && text.startsWith('#');
@@ -48,7 +52,10 @@ function getbit(call: Call): void {
   readString(call, (value) => call.reply(bitAt(value ?? noBytes, at)));
 }
 
-/** A part of a string as bits, from one to before another; ends are counted from the end where below 0. */
+/**
+ * Converts an inclusive range of bytes or bits to a half-open range of bits. Negative indices count from the
+ * end.
+ */
 function rangeOf(
   length: number,
   start: number,
@@ -62,7 +69,7 @@ function rangeOf(
   return isBits ? [first, last + 1] : [first * 8, last * 8 + 8];
 }
 
-/** `start end [BYTE|BIT]`, from an argument on. */
+/** Parses the optional `BYTE|BIT` argument, and returns true for `BIT`. */
 function unitOf(args: readonly Uint8Array[], at: number): boolean {
   const unit = args[at];
   if (unit === undefined || isWord(unit, 'BYTE')) return false;
@@ -73,14 +80,16 @@ const ones: readonly number[] = Array.from({ length: 256 }, (_, byte) => {
   return byte.toString(2).replaceAll('0', '').length;
 });
 
-/** What stands behind a key, which is looked at only where there is one. */
+/** The range arguments of BITCOUNT and BITPOS. They are parsed only if the key exists. */
 interface Part {
   readonly start: number;
   readonly end: number;
   readonly isBits: boolean;
 }
 
-/** Replies what `count` makes of a part of the string, or `none` where there is no key. */
+/**
+ * Replies with the result of `count` over a range of the string, or with `none` if the key does not exist.
+ */
 function ofPart(
   call: Call,
   partOf: (args: readonly Uint8Array[]) => Part,
@@ -145,7 +154,7 @@ function bitpos(call: Call): void {
     while (at < to && bitAt(value, at) !== bit) {
       at += at % 8 === 0 && to - at >= 8 && value[at / 8] === skipped ? 8 : 1;
     }
-    // Behind a string that is all ones there are zeros, unless an end was said.
+    // The string counts as padded with zeros, unless the client gave an end.
     if (at < to) return at;
     return bit === 0 && args[4] === undefined && from < to ? value.length * 8 : -1;
   });
@@ -157,7 +166,10 @@ const operators: ReadonlyMap<string, (a: number, b: number) => number> = new Map
   ['XOR', (a: number, b: number) => a ^ b],
 ]);
 
-/** Each read of a key may be a copy of its value, and to name it again changes nothing, except that two cancel out in XOR. */
+/**
+ * Removes duplicate keys, because each read may copy the value. A duplicate affects only XOR, where two
+ * occurrences cancel out.
+ */
 function withoutRepeats(keys: readonly string[], isXor: boolean): string[] {
   const isEven = new Map<string, boolean>();
   for (const key of keys) isEven.set(key, isXor && isEven.get(key) === false);
@@ -184,7 +196,7 @@ function bitop(call: Call): void {
     const value = new Uint8Array(values.reduce((most, { length }) => Math.max(most, length), 0));
     value.set(operator === undefined ? values[0]!.map((byte) => ~byte) : values[0]!);
     for (const other of values.slice(1)) {
-      // A shorter one counts as filled up with zeros, which only AND is changed by.
+      // Shorter strings count as padded with zeros, which affects only AND.
       for (let at = 0; at < other.length; at++) value[at] = operator!(value[at]!, other[at]!);
       if (name === 'AND') value.fill(0, other.length);
     }
@@ -208,7 +220,10 @@ function isWrite(step: string): boolean {
   return /^[SI]/.test(step);
 }
 
-/** Steps of BITFIELD as one text: `G u8 0`, `S i4 7 -3`, `I u2 100 1`, and `O` with what happens at an overflow. */
+/**
+ * Parses the operations of BITFIELD into one string each: `G u8 0 0`, `S i4 7 -3`, `I u2 100 1`, or `O` with
+ * the overflow mode.
+ */
 function stepsOf(args: readonly Uint8Array[], isReadOnly: boolean): readonly string[] {
   const steps: string[] = [];
   for (let at = 2; at < args.length; ) {
@@ -227,7 +242,7 @@ function stepsOf(args: readonly Uint8Array[], isReadOnly: boolean): readonly str
     if (bits === 0 || bits > (type.startsWith('i') ? 64 : 63)) refuse(errorType);
     const offset = offsetOf(args[at + 2]!, bits);
     const given = count === 4 ? BigInt(integerOf(args[at + 3]!)) : 0n;
-    // For a field without a sign Redis reads a negative number as one that is too great.
+    // For an unsigned field, Redis treats a negative value as an overflow.
     const value = word === 'SET' && type.startsWith('u') ? BigInt.asUintN(64, given) : given;
     steps.push(`${word[0]} ${type} ${offset} ${value}`);
     at += count;

@@ -1,4 +1,7 @@
-/** The update behind SETBIT and BITFIELD, and how bits are read. Bit 0 is the highest of the first byte. */
+/**
+ * The update function of SETBIT and BITFIELD, its keyspace events, and bit accessors. Bit 0 is the most
+ * significant bit of the first byte.
+ */
 
 import { byteString } from '../../base/bytes.ts';
 import type { UpdateFunction, UpdateReply } from '../../node/api/api.ts';
@@ -19,7 +22,9 @@ export function fieldAt(bytes: Uint8Array, type: string, at: number): bigint {
   return type.startsWith('i') ? BigInt.asIntN(bits, value) : value;
 }
 
-/** What a field holds after a number was put into it; undefined where it must not overflow. */
+/**
+ * Fits a value into a field according to the overflow mode. Returns undefined if it overflows in mode `FAIL`.
+ */
 function fitted(value: bigint, type: string, way: string): bigint | undefined {
   const bits = Number(type.slice(1));
   const isSigned = type.startsWith('i');
@@ -32,7 +37,7 @@ function fitted(value: bigint, type: string, way: string): bigint | undefined {
   return isSigned ? BigInt.asIntN(bits, value) : BigInt.asUintN(bits, value);
 }
 
-/** The bytes that a string needs for all that steps write; 0 if they only read. */
+/** Returns the string length in bytes that the writing steps need, or 0 if all steps are reads. */
 function lengthNeeded(steps: readonly string[]): number {
   let length = 0;
   for (const step of steps) {
@@ -42,13 +47,14 @@ function lengthNeeded(steps: readonly string[]): number {
   return length;
 }
 
-/** `bits step …`: reads and writes fields, and replies what each step gave. */
+/** `bits step …`: reads and writes bit fields, and replies with the result of each step. */
 export const bits: UpdateFunction = (current, args) => {
   if (current !== undefined && current.kind !== KIND_STRING) return { reply: new UpdateError(wrongType) };
   const steps = args.map((arg) => byteString(arg));
   const length = lengthNeeded(steps);
   const old = current?.value ?? noBytes;
-  // Once for all steps: it may be 512 MiB that the limit of a pair then refuses, and these cost nothing until they are copied.
+  // Allocate once for all steps. The result may be 512 MiB, which the pair limit then rejects; zeroed pages
+  // cost nothing until they are copied.
   const value = length === 0 ? old : new Uint8Array(Math.max(old.length, length));
   if (length > 0) value.set(old);
   let way = 'WRAP';

@@ -1,8 +1,9 @@
 /**
- * Commands that may wait for a key to get something: BLPOP and its like of lists and sorted sets.
+ * Blocking commands on lists and sorted sets: BLPOP, BLMOVE, BZPOPMIN and their variants.
  *
- * Each is a plain command (LMPOP, LMOVE, ZMPOP) that is tried again and again (`src/commands/core/blocked-clients.ts`). Keys in several slots are tried slot by slot, in
- * their order. In a transaction or script nobody waits: what is not there is answered at once, as in Redis.
+ * Each retries a non-blocking command (LMPOP, LMOVE, ZMPOP) until that returns an element;
+ * `src/commands/core/blocked-clients.ts` schedules the retries. Keys in several slots are tried slot by slot,
+ * in argument order. As in Redis, a command in a transaction or script never blocks.
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
@@ -27,32 +28,32 @@ const errorTimeoutLarge = errorReply('ERR timeout is out of range');
 const errorTimeoutNegative = errorReply('ERR timeout is negative');
 const errorUnblocked = new ErrorReply('UNBLOCKED', 'client unblocked via CLIENT UNBLOCK');
 
-/** What the commands of a group wait for. */
+/** The data type that the commands of each group wait for. */
 const kindsAwaited: ReadonlyMap<string, number> = new Map([
   ['list', KIND_LIST],
   ['sorted-set', KIND_SORTED_SET],
   ['stream', KIND_STREAM],
 ]);
-/** XREADGROUP GROUP group consumer */
+/** The index of the consumer in `XREADGROUP GROUP group consumer`. */
 const consumerAt = 3;
 
-/** A plain command that takes something from its keys, or answers null: its name and arguments. */
+/** The name and arguments of a non-blocking command that returns data from its keys, or null. */
 type Trial = readonly Uint8Array[];
 
 export interface Blocking {
-  /** In the order in which they are tried. */
+  /** The commands to try, in order. */
   readonly trials: readonly Trial[];
-  /** Those of its keys that are to get something. */
+  /** The keys to block on. */
   readonly keys: readonly ByteString[];
-  /** Seconds from now, as it was typed, or milliseconds; 0 for ever. */
+  /** The unparsed argument in seconds, or a number of milliseconds. 0 blocks forever. */
   readonly timeout: Uint8Array | number;
-  /** What is answered for the reply of a trial. */
+  /** Converts the reply of a successful attempt to the client's reply. */
   readonly render?: (reply: RespValue) => RespValue;
-  /** Puts back what was taken for a client that is gone by now. */
+  /** Returns the command that restores the popped elements if the client has disconnected. */
   readonly putBack?: (reply: RespValue) => Trial;
 }
 
-/** Seconds, with fractions, as milliseconds. */
+/** Parses a timeout in fractional seconds, and returns milliseconds. */
 function timeoutOf(bytes: Uint8Array, wall: number): number {
   const seconds = parseDouble(byteString(bytes)) ?? refuse(errorTimeout);
   const milliseconds = Math.ceil(seconds * 1000);
@@ -60,7 +61,7 @@ function timeoutOf(bytes: Uint8Array, wall: number): number {
   return wall + milliseconds >= 2 ** 63 ? refuse(errorTimeoutLarge) : milliseconds;
 }
 
-/** Carries out a plain command in the place of a call, and gives its reply. */
+/** Executes a non-blocking command on behalf of a call, and passes its reply to `done`. */
 export function perform(call: Call, args: Trial, done: (reply: RespValue) => void): void {
   const command = call.context.table.find(args[0]!)!;
   const keys = storedKeysOf(command, args, call.session.database);
@@ -71,13 +72,14 @@ function isNothing(reply: RespValue): boolean {
   return reply === null || reply === NULL_ARRAY;
 }
 
-/** What a node that is away, or a disk, is to blame for: nothing was done, and the same command may succeed later. */
+/** Transient errors of an unavailable node or disk: nothing was applied, and a retry may succeed. */
 const passingErrors: ReadonlySet<string> = new Set(['TRYAGAIN', 'LOADING', 'MISCONF', 'OOM']);
 
 /**
- * Tries for a client that has waited, and answers null where it is to go on waiting. A key that has become something else does not end
- * the wait, as in Redis. But once there is what the client waits for, it is told why it cannot have it (the destination of BLMOVE is no
- * list): else it would stand in the way of those behind it for ever.
+ * Retries a command for a blocked client, and yields null if the client should stay blocked. As in Redis, a
+ * key that changed to another type does not unblock it. But once the awaited data exists, WRONGTYPE is
+ * reported (the destination of BLMOVE is not a list); otherwise the client would hold up the queue behind it
+ * forever.
  */
 function performAgain(
   call: Call,
@@ -89,7 +91,7 @@ function performAgain(
   const tell = (reply: RespValue): void =>
     done(reply instanceof ErrorReply && passingErrors.has(reply.code) ? null : reply);
   perform(call, trial, (reply) => {
-    // The group of a reader is gone with its stream.
+    // XREADGROUP fails at once, because its consumer group was deleted with the stream.
     if (!(reply instanceof ErrorReply) || reply.code !== 'WRONGTYPE' || command.fullName === 'xreadgroup') {
       tell(reply);
       return;
@@ -102,7 +104,7 @@ function performAgain(
     const found: CollectionDone = (_, collection) => {
       isThere ||= collection?.kind === kind;
       if (--left > 0) return;
-      // Once more, since it may have come after the refusal.
+      // Try once more, because the data may have arrived after the error.
       if (isThere) perform(call, trial, tell);
       else done(null);
     };
@@ -111,8 +113,8 @@ function performAgain(
 }
 
 /**
- * Tries one after the other, up to the first that gets something or fails.
- * @param awaited the keys that the client has waited for; left out at its first try
+ * Tries the commands in order, until one returns data or an error.
+ * @param awaited the keys that the client is blocked on; omitted on its first attempt
  */
 function tryEach(
   call: Call,
@@ -129,14 +131,17 @@ function tryEach(
   else performAgain(call, trials[at]!, awaited, tried);
 }
 
-/** See `Waiter.wish`. What a reader of streams finds depends on its ids and its group, but not on which consumer it is. */
+/**
+ * Returns `Waiter.queueKey`. The result of a stream read depends on its IDs and its group, but not on the
+ * consumer.
+ */
 function wishOf({ command }: Call, [trial]: readonly Trial[]): string {
   if (command.spec.group !== 'stream') return command.spec.group;
   const words = command.fullName === 'xreadgroup' ? trial!.toSpliced(consumerAt, 1) : trial!;
   return JSON.stringify(words.map((word) => byteString(word)));
 }
 
-/** Carries out a command that may wait. */
+/** Executes a blocking command. */
 export function block(call: Call, { trials, keys, timeout, render, putBack }: Blocking): void {
   const { waiting, session } = call;
   const timeoutMs = typeof timeout === 'number' ? timeout : timeoutOf(timeout, call.data.wall());
@@ -155,7 +160,7 @@ export function block(call: Call, { trials, keys, timeout, render, putBack }: Bl
     wish: wishOf(call, trials),
     deadline: timeoutMs === 0 ? Infinity : call.node.monotonic() + timeoutMs,
     attempt(done) {
-      // Their rights may have changed while they waited.
+      // The user's permissions may have changed while the client was blocked.
       const refusal = isFirst ? undefined : refusalByRights(call);
       if (refusal !== undefined) {
         done(() => call.reply(refusal));
@@ -178,9 +183,9 @@ export function block(call: Call, { trials, keys, timeout, render, putBack }: Bl
 }
 
 /**
- * LMPOP and its like, of the keys of one slot at a time.
- * @param firstAt where the keys of the call begin
- * @param rest what stands behind them
+ * Builds one LMPOP or ZMPOP command for each run of consecutive keys in the same slot.
+ * @param firstAt the index of the first key in the call's arguments
+ * @param rest the arguments after the keys
  */
 function popTrials(call: Call, name: string, firstAt: number, rest: Trial): readonly Trial[] {
   expectFewKeys(call);
@@ -195,7 +200,7 @@ function popTrials(call: Call, name: string, firstAt: number, rest: Trial): read
   return trials;
 }
 
-/** What LMPOP and ZMPOP reply: a key, and what was taken from it. */
+/** The reply of LMPOP and ZMPOP: a key and the elements popped from it. */
 type Popped<T> = readonly [key: Uint8Array, taken: readonly T[]];
 type PutBack = (reply: RespValue) => Trial;
 
@@ -212,7 +217,10 @@ function addBack(reply: RespValue): Trial {
   return [bytesOf('zadd'), key, ...pairs];
 }
 
-/** BLPOP and its like, which take one. @param where `left`, or `min` of sorted sets */
+/**
+ * Returns the handler of BLPOP, BRPOP, BZPOPMIN or BZPOPMAX, which pop one element.
+ * @param where `left` or `right`; `min` or `max` for sorted sets
+ */
 function popping(name: string, where: string, putBack: PutBack): Handler {
   return (call) =>
     block(call, {
@@ -224,7 +232,10 @@ function popping(name: string, where: string, putBack: PutBack): Handler {
     });
 }
 
-/** BLMPOP and BZMPOP. @param check says how to put back, or ends a command that makes no sense */
+/**
+ * Returns the handler of BLMPOP or BZMPOP.
+ * @param check validates the arguments, and returns the function that restores popped elements
+ */
 function poppingMany(name: string, check: (args: readonly Uint8Array[]) => PutBack): Handler {
   return (call) => {
     const { args, keys } = call;
@@ -236,14 +247,17 @@ function poppingMany(name: string, check: (args: readonly Uint8Array[]) => PutBa
 
 function lmpop(call: Call): void {
   const { args, keys } = call;
-  // Where it makes no sense it has no keys.
+  // Validate first: with an invalid `numkeys` the call has no keys.
   mpopOf(args, 1);
   const trials = popTrials(call, 'lmpop', 2, args.slice(2 + keys.length));
   if (trials.length === 1) popFirst(call);
   else tryEach(call, trials, (reply) => call.reply(reply));
 }
 
-/** What was moved is not lost with the client: it stands in the other list. */
+/**
+ * Executes BLMOVE or BRPOPLPUSH. Nothing needs restoring after a disconnect, because the element is in the
+ * destination list.
+ */
 function moving(call: Call, from: Uint8Array, to: Uint8Array): void {
   const [, source, destination] = call.args;
   const trial = [bytesOf('lmove'), source!, destination!, from, to];

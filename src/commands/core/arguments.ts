@@ -1,15 +1,17 @@
 /**
- * Arguments: numbers and words of a command, read as Redis reads them, with Redis' errors.
+ * Argument parsers for integers, keywords and expiry times, with the rules and errors of Redis.
  *
- * The functions throw a `CommandError`, which the dispatcher turns into the reply: an argument that is
- * wrong ends the command there and then.
+ * An invalid argument throws a `CommandError`, which ends the command; the dispatcher sends it as the reply.
  */
 
 import { parseInteger } from '../../resp/number.ts';
 import type { ErrorReply } from '../../resp/value.ts';
 import { CommandError, ERROR_NOT_INTEGER, ERROR_SYNTAX, errorReply } from './error-replies.ts';
 
-/** The latest time a row can hold, milliseconds since 1970: in the year 10889. Later ones become this. */
+/**
+ * The latest expiry time that a row can store, in Unix milliseconds (the year 10889). Later times are clamped
+ * to it.
+ */
 export const EXPIRE_AT_MAX: number = 2 ** 48 - 1;
 
 const integerMax = 2n ** 63n - 1n;
@@ -24,12 +26,15 @@ export function syntaxError(): never {
   throw new CommandError(ERROR_SYNTAX);
 }
 
-/** A signed 64-bit integer, a bigint where a number is not exact. */
+/** Parses a signed 64-bit integer. Returns a bigint outside the safe integer range. */
 export function integerOf(bytes: Uint8Array, error: ErrorReply = ERROR_NOT_INTEGER): number | bigint {
   return parseInteger(bytes) ?? refuse(error);
 }
 
-/** As `integerOf`, moved into the safe integers: enough wherever it is compared with a length or count. */
+/**
+ * Like `integerOf`, but clamps to the safe integer range, which is enough for comparisons with a length or
+ * count.
+ */
 export function clampedIntegerOf(bytes: Uint8Array, error: ErrorReply = ERROR_NOT_INTEGER): number {
   const value = integerOf(bytes, error);
   if (typeof value === 'number') return value;
@@ -38,13 +43,13 @@ export function clampedIntegerOf(bytes: Uint8Array, error: ErrorReply = ERROR_NO
 
 const errorRange32 = errorReply('ERR value is out of range, value must between -2147483648 and 2147483647');
 
-/** A signed 32-bit integer: the number of a database. */
+/** Parses a signed 32-bit integer, such as a database number. */
 export function integer32Of(bytes: Uint8Array): number {
   const value = clampedIntegerOf(bytes);
   return Math.abs(value + 0.5) < 2 ** 31 ? value : refuse(errorRange32);
 }
 
-/** Whether an argument is this word, in any case. `word` is ASCII in capitals. */
+/** Returns true if an argument equals a keyword, ignoring case. `word` must be upper-case ASCII. */
 export function isWord(bytes: Uint8Array, word: string): boolean {
   if (bytes.length !== word.length) return false;
   for (let i = 0; i < bytes.length; i++) {
@@ -55,7 +60,7 @@ export function isWord(bytes: Uint8Array, word: string): boolean {
   return true;
 }
 
-/** `EX`, `PX`: from now; `EXAT`, `PXAT`: since 1970. */
+/** `EX` and `PX` are relative to now; `EXAT` and `PXAT` are Unix times. */
 export interface ExpireUnit {
   readonly seconds: boolean;
   readonly absolute: boolean;
@@ -68,21 +73,20 @@ export const EXPIRE_UNITS: ReadonlyMap<string, ExpireUnit> = new Map([
   ['PXAT', { seconds: false, absolute: true }],
 ]);
 
-/** `ERR invalid expire time in 'set' command`. */
 export function expireTimeError(command: string): ErrorReply {
   return errorReply(`ERR invalid expire time in '${command}' command`);
 }
 
 /**
- * The time of expiry, milliseconds since 1970, of an option such as `EX 10`: above zero as SET and its
- * like demand. At most `EXPIRE_AT_MAX`.
+ * Converts an option such as `EX 10` to Unix milliseconds, at most `EXPIRE_AT_MAX`. The argument must be
+ * positive, as in SET.
  */
 export function positiveExpireAt(command: string, bytes: Uint8Array, unit: ExpireUnit, wall: number): number {
   if (integerOf(bytes) <= 0) refuse(expireTimeError(command));
   return expireAtOf(command, bytes, unit, wall);
 }
 
-/** As `positiveExpireAt`, for EXPIRE and its like, which take any time; one in the past may be negative. */
+/** Like `positiveExpireAt`, but accepts any time, as EXPIRE does. A time in the past may be negative. */
 export function expireAtOf(command: string, bytes: Uint8Array, unit: ExpireUnit, wall: number): number {
   const given = BigInt(integerOf(bytes));
   const milliseconds = unit.seconds ? given * 1000n : given;

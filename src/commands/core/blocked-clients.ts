@@ -1,12 +1,14 @@
 /**
- * Clients that wait until one of their keys gets something (BLPOP and its like), in the order in which they came to this node.
+ * The clients that are blocked on keys (BLPOP, XREAD and similar), queued in order of arrival at this node.
  *
- * Nobody hands them anything: each tries its pop as a plain command. It does so when it comes first, and when this node is told that a
- * key has changed, wherever that was. Who came first at a key tries first, and when they got something the next one does. If there was
- * more, each that gets something lets two others try: a flood of elements finds its takers in a few round trips, and a single one does
- * not wake everybody. A word may be lost, so each key is also tried about once a second.
+ * Writers do not hand elements to blocked clients. Instead the client at the head of a queue retries its pop
+ * as a non-blocking command: on arrival, and whenever any node announces a change of the key. After a success
+ * the next client tries, and each further success wakes two more. So a burst of elements is consumed in a few
+ * round trips, and a single element causes no thundering herd. Notifications may be lost, so each key is also
+ * retried about once a second.
  *
- * Only those who want the same of a key stand in one queue. That the first found no list says nothing to who waits for a sorted set.
+ * A key has one queue for each kind of request: that one client found no list says nothing about a client
+ * that waits for a sorted set.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -15,43 +17,52 @@ import { type Message, type Subscriber, TOPIC_NODES, topicOfKey } from '../../no
 import type { ServerFacts } from './server-context.ts';
 import type { Session } from './session.ts';
 
-/** How often a key is tried without a word, milliseconds. */
+/** The interval at which a key is retried without a notification, in milliseconds. */
 const retryMs = 1000;
-/** Queues that are tried so at once: where there are more, each waits longer. */
+/** The most queues retried in one interval. With more queues, each is retried less often. */
 const retriesMax = 500;
 
-/** A command that waits. */
+/** A blocked command. */
 export interface Waiter {
   readonly session: Session;
   readonly keys: readonly ByteString[];
-  /** What it wants of its keys: where one finds nothing, neither would another with the same wish. */
+  /**
+   * Identifies the request: if one waiter finds nothing at a key, so would every waiter with the same
+   * `queueKey`.
+   */
   readonly wish: string;
   /** Monotonic milliseconds; Infinity for never. */
   readonly deadline: number;
-  /** Tries to get something, in the order of the keys. `done` is given what answers it; undefined where there was nothing. */
+  /**
+   * Tries the keys in order. `done` receives a function that sends the reply, or undefined if nothing was
+   * found.
+   */
   attempt(done: (answer: (() => void) | undefined) => void): void;
-  /** Answers that it got nothing. @param isError CLIENT UNBLOCK wants an error */
+  /**
+   * Sends the timeout reply.
+   * @param isError send an error instead, for CLIENT UNBLOCK … ERROR
+   */
   giveUp(isError: boolean): void;
 }
 
 interface Place {
   readonly waiter: Waiter;
-  /** Names under which changes of its keys are told. */
+  /** The topics on which changes of its keys are announced. */
   readonly names: readonly ByteString[];
   isTrying: boolean;
-  /** A word came while it tried, perhaps too late for what it saw. */
+  /** A notification arrived during the attempt, which may have missed that change. */
   isCalled: boolean;
-  /** It tries because another got something. */
+  /** The attempt was triggered by the departure of the waiter ahead. */
   isNext: boolean;
-  /** Its wait is over, by time or by an error. */
+  /** Set once the wait has ended, by timeout or with an error. */
   end: 'nothing' | 'error' | undefined;
 }
 
-/** Who waits for one key. */
+/** The waiters of one key. */
 interface Line {
-  /** By their wish; none is empty. */
+  /** By `Waiter.queueKey`. No queue is empty. */
   readonly queues: Map<string, Set<Place>>;
-  /** Whether this node is told of changes of the key. */
+  /** Whether this node is subscribed to changes of the key. */
   heard: 'no' | 'soon' | 'yes';
 }
 
@@ -61,7 +72,7 @@ export class WaitingClients implements Subscriber {
   readonly #lines: Map<ByteString, Line> = new Map();
   readonly #places: Set<Place> = new Set();
   #isPolling = false;
-  /** When a wait may be over, or a key is to be tried. */
+  /** The monotonic time of the next deadline or periodic retry. */
   #lookAt = 0;
   #retryAt = 0;
 
@@ -95,24 +106,28 @@ export class WaitingClients implements Subscriber {
     if (isFirst) this.#try(place);
   }
 
-  /** A key has changed. */
+  /** Handles the notification that a key has changed. */
   take({ name }: Message): void {
     this.#callFirst([name]);
   }
 
-  /** Lets the first of each queue at these keys try. */
+  /** Wakes the head of each queue of these keys. */
   #callFirst(names: readonly ByteString[]): void {
     const queues = names.flatMap((name) => [...(this.#lines.get(name)?.queues.values() ?? [])]);
     this.#call(queues, 1, true);
   }
 
-  /** Lets so many try of those who stood behind one that left. */
+  /** Wakes `count` waiters in each queue that a waiter has left. */
   #callNext({ names, waiter }: Place, count: number): void {
     const queues = names.map((name) => this.#lines.get(name)?.queues.get(waiter.wish) ?? []);
     this.#call(queues, count, false);
   }
 
-  /** @param isNews what they see who try just now may be old; else those who come next are meant */
+  /**
+   * Wakes the first `count` waiters of each queue.
+   * @param isKeyChange if true, a waiter with an attempt in flight tries again, because it may have read
+   *   stale data; if false, it is skipped
+   */
   #call(queues: readonly Iterable<Place>[], count: number, isNews: boolean): void {
     const called = new Set<Place>();
     for (const queue of queues) {
@@ -135,7 +150,7 @@ export class WaitingClients implements Subscriber {
 
   #try(place: Place): void {
     const { waiter } = place;
-    // Who was called beside it may have left by now.
+    // Waking another waiter may have removed this one.
     if (!this.#places.has(place)) return;
     if (waiter.session.closed) {
       this.#end(place, 'nothing');
@@ -156,7 +171,10 @@ export class WaitingClients implements Subscriber {
     });
   }
 
-  /** What came before this node is told of changes was not told: one tries again then. */
+  /**
+   * Subscribes to the waiter's keys, and then retries, because changes before the subscription were not
+   * announced.
+   */
   #listen({ names }: Place): void {
     const unheard = names.filter((name) => this.#lines.get(name)?.heard === 'no');
     if (unheard.length === 0) return;
@@ -168,7 +186,10 @@ export class WaitingClients implements Subscriber {
     });
   }
 
-  /** Nothing is answered to who tries just now: it may have got something. */
+  /**
+   * Ends a wait. If an attempt is in flight the reply is deferred, because the attempt may have popped an
+   * element.
+   */
   #end(place: Place, end: 'nothing' | 'error'): void {
     place.end = end;
     if (place.isTrying) return;
@@ -188,7 +209,7 @@ export class WaitingClients implements Subscriber {
     }
   }
 
-  /** @returns whether there is nothing left to look after */
+  /** Ends expired waits and runs the periodic retry. Returns true when polling can stop. */
   #look(): boolean {
     const now = this.#node.monotonic();
     if (now < this.#lookAt) return false;
@@ -205,7 +226,7 @@ export class WaitingClients implements Subscriber {
     return !this.#isPolling;
   }
 
-  /** Tries the keys that were not tried longest, and forgets those that nobody waits for any more. */
+  /** Retries the least recently tried keys, and drops the keys that have no waiters. */
   #retry(now: number): void {
     this.#retryAt = now + retryMs;
     const names: ByteString[] = [];
@@ -220,7 +241,7 @@ export class WaitingClients implements Subscriber {
       }
     }
     for (const name of names) {
-      // Behind the others, for the next time.
+      // Move the key to the back, for round-robin order.
       const line = this.#lines.get(name)!;
       this.#lines.delete(name);
       this.#lines.set(name, line);

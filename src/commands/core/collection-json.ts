@@ -1,9 +1,9 @@
 /**
- * A collection as a value, for who reads a key without asking for its kind: a hash is an object in JSON, a set or list an array, a sorted
- * set an array of members with their scores, a stream an array of entries.
+ * Renders a collection as JSON, for clients that read a key without naming its type. A hash is an object, a
+ * set or list an array, a sorted set an array of members with scores, and a stream an array of entries.
  *
- * What they hold is put in letter by letter where it is JSON, as TypeScript programs write it. Other text, as Redis programs write it, is a
- * string, and what is no text either is `{"base64": "…"}`.
+ * An element that is valid JSON, as the TypeScript client writes it, is embedded verbatim. Other text, as
+ * Redis clients write it, becomes a string, and binary data becomes `{"base64": "…"}`.
  */
 
 import { base64UrlOf } from '../../base/base64.ts';
@@ -30,7 +30,7 @@ function shown(bytes: Uint8Array): string {
 
 const array = (items: readonly string[]): string => `[${items.join(',')}]`;
 
-/** An object. A field that is no text is shown by its bytes, each as one letter. */
+/** Renders a JSON object. A field name that is not valid text is rendered with one character per byte. */
 function object(pairs: readonly (readonly [Uint8Array, Uint8Array])[]): string {
   const members = pairs.map(([name, value]) => {
     return `${JSON.stringify(textOf(name) ?? byteString(name))}:${shown(value)}`;
@@ -38,7 +38,7 @@ function object(pairs: readonly (readonly [Uint8Array, Uint8Array])[]): string {
   return `{${members.join(',')}}`;
 }
 
-/** A score as JSON can say it: an infinite one is the text that Redis has for it. */
+/** Renders a score. JSON has no infinity, so infinite scores become the strings that Redis uses. */
 function scoreJson(score: number): string {
   return Number.isFinite(score) ? JSON.stringify(score) : score > 0 ? '"inf"' : '"-inf"';
 }
@@ -72,7 +72,7 @@ function textOfCollection(collection: Collection): string {
   }
 }
 
-/** What a key holds, as `readVersions` of the node gives it, but for a collection, which is a value in JSON. */
+/** Reads a key like the node's `readVersions`, but returns a collection as a JSON value. */
 export function readShown(
   data: Pick<KeysApi, 'readVersions' | 'readCollection'>,
   key: ByteString,
@@ -87,7 +87,7 @@ export function readShown(
     }
     data.readCollection(key, options, (failure, collection) => {
       if (failure !== undefined) done(failure, undefined);
-      // It was replaced meanwhile.
+      // The key was replaced between the two reads.
       else if (!isCollectionKind(collection!.kind)) readShown(data, key, options, done);
       else {
         const value = utf8Bytes(textOfCollection(collection!));

@@ -1,6 +1,7 @@
 /**
- * How commands reach collections. Each is a function of what its keys hold: one that only looks is given what a quorum answers, one that
- * changes something runs where its slot is coordinated, as a transaction of one command does, and may run again on newer data.
+ * Builds handlers for commands on collections. Such a command is a function of the collections at its keys. A
+ * read-only command runs on the result of a quorum read. A write runs at the slot's coordinator as a
+ * single-command transaction, and may be executed again on newer data.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -17,18 +18,21 @@ import { CommandError, errorReply } from './error-replies.ts';
 import { areOfOneSlot } from './key-groups.ts';
 import { ERROR_WRONG_TYPE, gather } from './node-requests.ts';
 
-/** @param collections of the keys of the call, in their order. May throw a `CommandError`: nothing is changed then */
+/**
+ * The body of a command. If it throws a `CommandError`, its changes are rolled back.
+ * @param collections one for each key of the call, in order
+ */
 export type CollectionRun = (call: Call, ...collections: readonly Collection[]) => RespValue;
 
 const errorCrossSlot = errorReply(
   'CROSSSLOT the keys of this command must lie in one slot; nothing was done; give them a common {tag}, as in {user7}:cart and {user7}:total, or use a database other than 0',
 );
 
-/** The collections of a command are the arguments of a function, and those lie on the stack. */
+/** Collections are passed as function arguments, so the stack limits their number. */
 const keysMax = 20_000;
 const errorManyKeys = errorReply(`ERR a command on collections may name ${keysMax} keys; nothing was done`);
 
-/** Ends a command that names too many keys. */
+/** Rejects a command with too many keys. */
 export function expectFewKeys({ keys }: Call): void {
   if (keys.length > keysMax) refuse(errorManyKeys);
 }
@@ -36,25 +40,28 @@ export function expectFewKeys({ keys }: Call): void {
 const repeatsMax = 16;
 const errorRepeats = errorReply(`ERR this command may name a key ${repeatsMax} times; nothing was done`);
 
-/** The same, where a key is gone through each time that it is named: a short command could else keep its node for minutes. */
+/**
+ * Rejects a command that names one key too often. Used where every occurrence is traversed, so that a short
+ * command cannot block the node for minutes.
+ */
 export function expectFewRepeats({ keys }: Call): void {
   if (keys.length <= repeatsMax) return;
   for (const same of Map.groupBy(keys, (key) => key).values())
     if (same.length > repeatsMax) refuse(errorRepeats);
 }
 
-/** Ends the command unless a key holds this kind of collection, or nothing. */
+/** Throws WRONGTYPE unless the key is missing or has the expected type. */
 export function expectKind({ kind }: Pick<Collection, 'kind'>, expected: number): void {
   if (kind !== 0 && kind !== expected) refuse(ERROR_WRONG_TYPE);
 }
 
-/** As `expectKind`, before a change: a key that is not there becomes of this kind when a value is set. */
+/** Like `expectKind`, and makes the first write to a missing key create a collection of this type. */
 export function expectWritable(collection: Collection, kind: number): void {
   expectKind(collection, kind);
   collection.kindNew = kind;
 }
 
-/** A command that only looks at collections of one kind. */
+/** Returns the handler of a read-only command on collections of one type. */
 export function reading(kind: number, run: CollectionRun): Handler {
   return readingAny((call, ...collections) => {
     for (const collection of collections) expectKind(collection, kind);
@@ -62,7 +69,7 @@ export function reading(kind: number, run: CollectionRun): Handler {
   });
 }
 
-/** As `reading`, for a command of one key that needs no more than `Values`, and refuses nothing. */
+/** Like `reading`, for a single-key command that needs only `Values` and never throws. */
 export function readingValues(kind: number, run: (call: Call, values: Values) => RespValue): Handler {
   const ofCollection = reading(kind, (call, collection) => run(call, collection!));
   return (call) => {
@@ -90,7 +97,10 @@ function countHit({ context: { statistics }, data }: Call, key: ByteString, kind
   }
 }
 
-/** As `reading`, for keys of any kind. What a large collection holds is known where its slot is coordinated: there the command goes. */
+/**
+ * Like `reading`, for keys of any type. A command on a large collection is sent to the slot's coordinator,
+ * which has its contents.
+ */
 export function readingAny(run: CollectionRun): Handler {
   return (call) =>
     withCollections(call, areOfOneSlot(call.keys), (collections) => {
@@ -103,7 +113,10 @@ export function readingAny(run: CollectionRun): Handler {
     });
 }
 
-/** A command that changes collections of one kind; a key that is not there becomes one when a value is set. */
+/**
+ * Returns the handler of a command that modifies collections of one type. The first write to a missing key
+ * creates the collection.
+ */
 export function writing(kind: number, run: CollectionRun): Handler {
   return writingAny((call, ...collections) => {
     for (const collection of collections) expectWritable(collection, kind);
@@ -111,10 +124,10 @@ export function writing(kind: number, run: CollectionRun): Handler {
   });
 }
 
-/** As `writing`, for keys of any kind. */
+/** Like `writing`, for keys of any type. */
 export function writingAny(run: CollectionRun): Handler {
   return (call) => {
-    // Without keys it makes no sense, and says why.
+    // A call without keys is invalid; it runs locally to produce its error.
     if (call.isInProgram || call.keys.length === 0) {
       withCollections(call, false, (collections) => answer(call, collections, run));
       return;
@@ -160,7 +173,7 @@ function withCollections(
     _: number,
     done: (error: CodedError | undefined, found: Collection) => void,
   ): void => data.readCollection(key, requestOptions, (error, found) => done(error, found!), mayBeClosed);
-  // Each read may be a copy of the whole collection.
+  // Read each key once, because a read may copy the whole collection.
   const distinct = [...new Set(keys)];
   gather<Collection>(call, distinct, ask, (found) => {
     const byKey = new Map(distinct.map((key, at) => [key, found[at]!]));

@@ -1,8 +1,8 @@
 /**
- * Command table: all commands, made ready to be found.
+ * The command table: prepares all commands and looks them up by name.
  *
- * A hash table over the letters of a name in one case; a candidate is compared byte by byte: no string is made for a command
- * that is known.
+ * It is a hash table with a case-insensitive hash and byte-wise comparison, so looking up a known command
+ * allocates no string.
  */
 
 import { assert } from '../../base/assert.ts';
@@ -11,7 +11,7 @@ import type { Command, CommandLookup, CommandSpec, Handler, InstantHandler } fro
 import { errorReply } from './error-replies.ts';
 
 const tableSize = 1024;
-/** Bit that tells small letters from capitals in ASCII. */
+/** The bit that distinguishes lower from upper case in ASCII. */
 const caseBit = 0x20;
 
 interface Slot {
@@ -23,13 +23,13 @@ interface Slot {
 export class CommandTable implements CommandLookup {
   /** Top-level commands, in the order of the specs. */
   readonly commands: readonly Command[];
-  /** Commands and subcommands together, by their `index`. */
+  /** All commands and subcommands, by `index`. */
   readonly all: readonly Command[];
   readonly #slots: (Slot | undefined)[] = new Array(tableSize).fill(undefined);
 
   /**
-   * @param handlers by full name, `get` or `client|list`.
-   * @param instants by full name, for those that have one.
+   * @param handlers by full name, such as `get` or `client|list`
+   * @param instants the fast paths, by full name
    */
   constructor(
     specs: readonly CommandSpec[],
@@ -46,7 +46,7 @@ export class CommandTable implements CommandLookup {
     }
   }
 
-  /** The command of that name in any case, or undefined. */
+  /** Looks up a command by name, ignoring case. */
   find(name: Uint8Array): Command | undefined {
     for (let slot = this.#slots[hashOf(name)]; slot !== undefined; slot = slot.next) {
       if (equalLetters(slot.name, name)) return slot.command;
@@ -54,7 +54,7 @@ export class CommandTable implements CommandLookup {
     return undefined;
   }
 
-  /** The command of `get` or `client|list` in any case, or undefined. */
+  /** Looks up a command by full name, such as `get` or `client|list`, ignoring case. */
   findFull(fullName: string): Command | undefined {
     const parts = fullName.toLowerCase().split('|');
     const command = this.find(Uint8Array.from(parts[0]!, (letter) => letter.charCodeAt(0) & 0xff));
@@ -64,7 +64,7 @@ export class CommandTable implements CommandLookup {
   }
 }
 
-/** What answers a command that can do nothing here. */
+/** Returns the handler of an unsupported command, which replies with its `refusal`. */
 function refusing({ refusal }: CommandSpec): Handler | undefined {
   if (refusal === undefined) return undefined;
   const reply = errorReply(`ERR ${refusal}`);
@@ -119,7 +119,7 @@ function hashOf(name: Uint8Array): number {
   return (hash ^ (hash >>> 10)) & (tableSize - 1);
 }
 
-/** `known` is in small letters. */
+/** Compares names, ignoring case. `known` must be lower case. */
 function equalLetters(known: Uint8Array, name: Uint8Array): boolean {
   if (known.length !== name.length) return false;
   for (let i = 0; i < known.length; i++) {

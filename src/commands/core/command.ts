@@ -1,9 +1,11 @@
 /**
- * Command: one entry of the table, as data, and a call of it.
+ * The types of the command layer: a command's metadata (`CommandSpec`), its prepared form (`Command`) and one
+ * invocation (`Call`).
  *
- * What a command is (its name, arity, keys, arguments, what it costs) is written once, in `table-*.ts`.
- * Looking it up, checking it, keeping pipelines in order, COMMAND, COMMAND DOCS and docs/reference/commands.md are
- * all made from that. What it does is a handler, found by the same name in `src/commands/handlers.ts`.
+ * The metadata (name, arity, keys, arguments, complexity) is written once, in the metadata file of the
+ * command's folder. Lookup, validation, pipeline ordering, COMMAND, COMMAND DOCS and
+ * docs/reference/commands.md all derive from it. The behaviour is a handler, registered under the same name
+ * in `src/commands/handlers.ts`.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -22,41 +24,54 @@ import type { ScriptsContext } from './scripts-context.ts';
 import type { ServerFacts } from './server-context.ts';
 import type { Session } from './session.ts';
 
-/** Where the keys stand among the arguments (the name is argument 0), as COMMAND INFO tells it. */
+/**
+ * The positions of the keys among the arguments, as COMMAND INFO reports them. The command name is argument
+ * 0.
+ */
 export interface KeySpec {
   readonly first: number;
-  /** Negative counts from the end. */
+  /** A negative index counts from the end. */
   readonly last: number;
   readonly step: number;
-  /** The argument that says how many keys follow it. `first`, `last` and `step` are 0 then, or those of one key before it. */
+  /**
+   * The index of the `numkeys` argument. `first`, `last` and `step` are then 0, or describe one key before
+   * it.
+   */
   readonly countAt?: number;
-  /** Words that another key may follow: of GEORADIUS, STORE. The last of them counts. */
+  /** Keywords that introduce a second key, such as STORE in GEORADIUS. The last occurrence counts. */
   readonly after?: { readonly words: readonly string[]; readonly from: number };
-  /** Only the first can be told by a rule: the others come of what it holds, or stand anywhere (SORT). */
+  /**
+   * Only the first key has a fixed position; the others depend on its contents or may appear anywhere (SORT).
+   */
   readonly isVague?: true;
-  /** A word behind which the first half of the arguments are keys: of XREAD, STREAMS. */
+  /** A keyword after which the first half of the arguments are keys, such as STREAMS in XREAD. */
   readonly halfAfter?: { readonly word: string; readonly from: number };
-  /** What happens to them: flags of COMMAND INFO, such as `RW access update`; several, apart by `; `, where keys are used in different ways. */
+  /**
+   * The key flags of COMMAND INFO, such as `RW access update`. Keys that are used differently have one set
+   * each, separated by `; `.
+   */
   readonly flags: string;
 }
 
-/** An entry of the table. */
+/** The metadata of a command or subcommand. */
 export interface CommandSpec {
-  /** Lower case; of a subcommand only its own name. */
+  /** Lower case. A subcommand omits the name of its container. */
   readonly name: string;
-  /** Number of arguments, the name included; negative: at least so many. */
+  /** The number of arguments, including the name. A negative arity is a minimum. */
   readonly arity: number;
-  /** Flags of COMMAND INFO, in Redis' words, apart by spaces. */
+  /** The flags of COMMAND INFO, as Redis names them, separated by spaces. */
   readonly flags: string;
   /**
-   * Tips of COMMAND INFO, in Redis' words, apart by spaces: by them clients of a cluster choose whom to ask. Redis
-   * sends what concerns all keys to all shards; here any node answers for all, so that tip is left out.
+   * The tips of COMMAND INFO, separated by spaces; cluster clients route by them. The tip that sends a
+   * keyspace-wide command to all shards is omitted, because any node answers for the whole cluster.
    */
   readonly tips?: string;
   readonly keys?: KeySpec;
-  /** Its arguments are channels that it publishes to (the first alone) or listens to, or patterns of these. */
+  /**
+   * Set if the arguments are channels: to publish to (the first argument only), to subscribe to, or patterns.
+   */
   readonly channels?: 'publish' | 'subscribe' | 'pattern';
-  /** ACL categories without `@`, apart by spaces. */
+  /** ACL categories without `@`, separated by spaces. */
   readonly categories: string;
   readonly group: string;
   readonly since: string;
@@ -65,47 +80,53 @@ export interface CommandSpec {
   /** The arguments in the notation of `syntax.ts`. */
   readonly syntax: string;
   /**
-   * How it goes with others of one connection: see `pipeline-order.ts`. `plain-write`: a `write` with the least
-   * number of arguments, an `update` with more. `after-writes`: when all that was to be changed before it is. Left out
-   * for a container.
+   * How the command is ordered within a pipeline; see `pipeline-order.ts`. `plain-write` is a `write` with
+   * the minimum number of arguments, and an `update` with more. `after-writes` waits for all earlier writes.
+   * Omitted for a container.
    */
   readonly order?: KeyMode | 'plain-write' | 'after-writes' | 'free' | 'barrier';
   /** How it differs from Redis, for docs/reference/commands.md. */
   readonly differs?: string;
-  /** Why it can do nothing here: all that it is answered, and its entry in docs/reference/commands.md. */
+  /** Why the command is unsupported. This is its only reply, and its entry in docs/reference/commands.md. */
   readonly refusal?: string;
   readonly subcommands?: readonly CommandSpec[];
 }
 
-/** The table as handlers see it; `command-lookup.ts` has it. */
+/** The command table as handlers see it. Implemented in `command-lookup.ts`. */
 export interface CommandLookup {
   /** Top-level commands. */
   readonly commands: readonly Command[];
-  /** Commands and subcommands together, by their `index`. */
+  /** All commands and subcommands, by `index`. */
   readonly all: readonly Command[];
-  /** The command of that name in any case, or undefined. */
+  /** Looks up a command by name, ignoring case. */
   find(name: Uint8Array): Command | undefined;
-  /** The command of `get` or `client|list` in any case, or undefined. */
+  /** Looks up a command by full name, such as `get` or `client|list`, ignoring case. */
   findFull(fullName: string): Command | undefined;
 }
 
-/** Who asked, and where from. */
+/** The user and client address of a request. */
 export interface Asker {
   readonly user: ByteString;
   readonly from: string;
 }
 
-/** Is told who did what; `src/commands/acl/audit.ts` is the one there is. */
+/** Records which user did what. Implemented in `src/commands/acl/audit.ts`. */
 export interface AuditLog {
-  /** Commands that use keys are told of, too. */
+  /** True if commands on keys are logged too. */
   readonly isOfKeys: boolean;
-  /** A command was answered. @param args its name first */
+  /**
+   * Records a completed command.
+   * @param args the command name and its arguments
+   */
   note(asker: Asker, command: Command, args: readonly Uint8Array[], reply: RespValue | undefined): void;
-  /** @param outcome `done`, or the code of an error */
+  /**
+   * Records an action.
+   * @param outcome `done`, or an error code
+   */
   tell(asker: Asker, action: string, detail: string, outcome: string): void;
 }
 
-/** What every call can reach. */
+/** The services available to every call. */
 export interface CommandContext {
   readonly node: NodeApi;
   readonly facts: ServerFacts;
@@ -113,18 +134,22 @@ export interface CommandContext {
   readonly statistics: Statistics;
   readonly scripts: ScriptsContext;
   readonly users: UserBook;
-  /** Left out in a program: it was told of who asked for that. */
+  /** Omitted inside a transaction or script, whose originating command is logged instead. */
   readonly audit?: AuditLog;
-  /** In a program: takes what scripts publish, until what was written is acknowledged. */
+  /** Set inside a transaction or script: buffers published messages until the writes are acknowledged. */
   readonly outbox?: Published[];
 }
 
-/** Answers a call by `call.reply`, once, now or later. May throw a `CommandError` before it does. */
+/**
+ * Executes a call and invokes `call.reply` exactly once, now or later. May throw a `CommandError` before it
+ * replies.
+ */
 export type Handler = (call: Call) => void;
 
 /**
- * Answers a command of one key at once, if it needs nobody else: no call, no lane. Undefined leaves it to
- * the command's handler. The next write may change the bytes of the reply.
+ * The fast path of a single-key command: replies synchronously, without a `Call` or pipeline ordering, if no
+ * other node is needed. Returns undefined to fall back to the handler. The next write may overwrite the bytes
+ * of the reply.
  */
 export type InstantHandler = (
   context: CommandContext,
@@ -134,47 +159,47 @@ export type InstantHandler = (
   args: readonly Uint8Array[],
 ) => RespValue | undefined;
 
-/** A command of the table made ready to run. */
+/** A command prepared for execution. */
 export interface Command {
   readonly spec: CommandSpec;
-  /** `get`, `client|list`. */
+  /** For example `get` or `client|list`. */
   readonly fullName: string;
-  /** Number of the command in `Statistics`. */
+  /** The index of the command in `Statistics`. */
   readonly index: number;
-  /** Missing for a container that does nothing by itself. */
+  /** Undefined for a container that only has subcommands. */
   readonly handler: Handler | undefined;
-  /** Tried first where nothing of the connection is under way. */
+  /** Tried first if the connection has no command in flight. */
   readonly instant: InstantHandler | undefined;
   readonly subcommands: ReadonlyMap<string, Command> | undefined;
   readonly flags: ReadonlySet<string>;
   readonly mode: KeyMode;
-  /** With more arguments than this it is an `update`, whatever `mode` says. */
+  /** With more arguments than this, the command is an `update` regardless of `mode`. */
   readonly plainArguments: number;
   readonly barrier: boolean;
-  /** It waits for the writes before it: who is told by it must find them. */
+  /** Waits for earlier writes, so that a client that it notifies can read them. */
   readonly afterWrites: boolean;
-  /** Runs before the password was shown. */
+  /** Allowed before authentication. */
   readonly beforeAuth: boolean;
-  /** It changes which database its connection uses: what follows waits for it. */
+  /** Changes the connection's database, so later commands wait for it. */
   readonly selects: boolean;
   /** One of its arguments names the database of its second key. */
   readonly namesDatabase: boolean;
-  /** It asks for data, so that a policy may be said for it. */
+  /** Accesses data, so it accepts a policy override. */
   readonly takesPolicy: boolean;
 }
 
-/** What the reply is given to; `undefined`: nothing is to be sent (CLIENT REPLY OFF). */
+/** Receives the reply, or `undefined` if none is to be sent (CLIENT REPLY OFF). */
 export type Complete = (reply: RespValue | undefined) => void;
 
-/** Who runs calls, and hears of their replies. */
+/** Runs calls and receives their replies. */
 export interface CallRunner {
   readonly context: CommandContext;
-  /** The keys that calls work on. */
+  /** The key space that calls operate on. */
   readonly data: KeysApi;
   run(call: Call): void;
-  /** Where calls wait for a key to get something; left out where nobody may wait, as in a transaction. */
+  /** Omitted where commands must not block, as in a transaction. */
   readonly waiting?: WaitingClients;
-  /** See `Call.takeAlike`. */
+  /** See `Call.takeSameCommand`. */
   takeAlike?(call: Call): readonly Call[];
   finish(call: Call, reply: RespValue | undefined): void;
 }
@@ -182,7 +207,7 @@ export interface CallRunner {
 /** See `Call.barrier`. */
 const concurrentKeysMax = 128;
 
-/** One run of one command. */
+/** One invocation of a command. */
 export class Call implements Footprint {
   readonly #runner: CallRunner;
   readonly session: Session;
@@ -190,17 +215,19 @@ export class Call implements Footprint {
   readonly args: readonly Uint8Array[];
   readonly keys: readonly ByteString[];
   readonly mode: KeyMode;
-  /** How its requests are made, where it was said for this command alone. */
+  /** The request options from `DURE.WITH`, if any. */
   readonly #override: RequestOptions | undefined;
-  /** Takes the reply. Replaced when the call starts, if its connection has subscriptions (`message-order.ts`). */
+  /**
+   * Receives the reply. Replaced when the call starts, if its connection has subscriptions
+   * (`message-order.ts`).
+   */
   complete: Complete;
-  /** Monotonic time in milliseconds when it began to run; 0 for one that is not timed. */
+  /** The monotonic start time in milliseconds, or 0 if the call is not timed. */
   startedAt = 0;
-  /** The same for the slow log, of one that is not timed and was not answered at once. */
+  /** For the slow log: the monotonic time at which an untimed call began to wait for its reply. */
   waitingSince = 0;
-  /** The client asked for no reply to it. */
+  /** The client disabled the reply with CLIENT REPLY. */
   muted = false;
-  /** The reply was given. */
   replied = false;
 
   constructor(
@@ -217,7 +244,7 @@ export class Call implements Footprint {
     this.command = command;
     this.args = args;
     this.keys = keys;
-    // A blind write of several keys may run as a program, which later writes must not overtake.
+    // A blind write of several keys may run as a transaction, which later writes must not overtake.
     const isUpdate = args.length > command.plainArguments || (command.mode === 'write' && keys.length > 1);
     this.mode = isUpdate ? 'update' : command.mode;
     this.#override = override;
@@ -229,8 +256,9 @@ export class Call implements Footprint {
   }
 
   /**
-   * What may have keys and names none may use any. A command of many keys of one slot runs alone too: a pipeline of such programs
-   * would queue more work at their coordinator than it can do before their deadlines.
+   * True if the call must run alone in its pipeline. A command that declares zero keys may access any key. A
+   * command with many keys in one slot runs alone too: a pipeline of such transactions would queue more work
+   * than the coordinator can finish before their deadlines.
    */
   get barrier(): boolean {
     const { keys } = this;
@@ -244,8 +272,9 @@ export class Call implements Footprint {
   }
 
   /**
-   * A node stamps a blind write to a key it holds itself within the call, so two of them keep their
-   * order. A strict policy asks the others first, and another node may be reached by two ways.
+   * True if this blind write may overlap with others to its keys. A replica timestamps a write synchronously,
+   * so two writes keep their order. That does not hold under a strict quorum, which contacts other nodes
+   * first, or for a forwarded write, which may take either of two routes.
    */
   get overlaps(): boolean {
     if (this.mode !== 'write') return false;
@@ -257,12 +286,12 @@ export class Call implements Footprint {
     return true;
   }
 
-  /** A policy was said for this command alone. */
+  /** True if `DURE.WITH` set a policy for this command. */
   get isOverridden(): boolean {
     return this.#override !== undefined;
   }
 
-  /** How its requests are made: as was said for this command (`DURE.WITH`), else for its connection. */
+  /** The request options from `DURE.WITH`, or else those of the connection. */
   get requestOptions(): RequestOptions {
     return this.#override ?? this.session.requestOptions;
   }
@@ -271,12 +300,15 @@ export class Call implements Footprint {
     return this.context.node;
   }
 
-  /** It is one of a transaction or script, and works on the keys of its slot: there is no node to ask. */
+  /**
+   * True inside a transaction or script, where the call operates on a view of one slot and has no access to
+   * the node.
+   */
   get isInProgram(): boolean {
     return this.context.outbox !== undefined;
   }
 
-  /** The keys as this call sees them: those of the cluster, or those of a transaction. */
+  /** The key space of this call: the cluster's, or a transaction's view. */
   get data(): KeysApi {
     return this.#runner.data;
   }
@@ -286,12 +318,12 @@ export class Call implements Footprint {
     return this.#runner.waiting;
   }
 
-  /** The first key. Only for a command that has one. */
+  /** The first key. The command must have one. */
   get key(): ByteString {
     return this.keys[0]!;
   }
 
-  /** An argument as a byte string; the name is argument 0. */
+  /** Returns an argument as a byte string. The command name is argument 0. */
   text(index: number): ByteString {
     return byteString(this.args[index]!);
   }
@@ -301,14 +333,14 @@ export class Call implements Footprint {
   }
 
   /**
-   * Calls of the same command that wait next in the pipeline, and are now to be answered together with this one: so that
-   * what asks other nodes asks them once.
+   * Dequeues the calls of the same command that follow in the pipeline. The caller must reply to them too,
+   * and can serve all with one request to other nodes.
    */
   takeAlike(): readonly Call[] {
     return this.#runner.takeAlike?.(this) ?? [];
   }
 
-  /** Gives the reply: exactly once. */
+  /** Sends the reply. Must be called exactly once. */
   reply(value: RespValue): void {
     this.#runner.finish(this, value);
   }
@@ -318,16 +350,16 @@ export class Call implements Footprint {
     this.#runner.finish(this, undefined);
   }
 
-  /** Gives what the node reported as an error reply. */
+  /** Replies with an error that the node reported. */
   fail(error: CodedError): void {
     this.#runner.finish(this, replyOfError(error));
   }
 }
 
-/** The subcommand named by an argument, in any case, or undefined. */
+/** Looks up a subcommand by name, ignoring case. */
 export function findSubcommand(command: Command, name: Uint8Array): Command | undefined {
   return command.subcommands?.get(byteString(name).toLowerCase());
 }
 
-/** A family's handlers, by full name. */
+/** The handlers of a command family, by full name. */
 export type HandlerTable = Readonly<Record<string, Handler>>;

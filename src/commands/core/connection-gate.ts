@@ -1,6 +1,6 @@
 /**
- * A gate in front of the commands of a connection. While SELECT or RESET is under way nobody knows yet which database those behind
- * it are for: they wait here, and are looked at when it is done.
+ * Holds back a connection's commands while SELECT or RESET is in flight. Their database is unknown until it
+ * completes, so their keys cannot be resolved before then.
  */
 
 export class Gate {
@@ -9,7 +9,7 @@ export class Gate {
   #begun = 0;
   #isPassing = false;
 
-  /** Whether what comes now has to wait. */
+  /** True if a new command must wait. */
   get isShut(): boolean {
     return this.#isShut || this.#waiting.length > 0;
   }
@@ -22,10 +22,11 @@ export class Gate {
     this.#isShut = true;
   }
 
-  /** Lets in what waits, up to a command that shuts the gate again. */
+  /** Starts the waiting commands, until one of them closes the gate again. */
   open(): void {
     this.#isShut = false;
-    // One that is let in may be done at once: the loop, and not the stack, goes on then.
+    // A command may complete synchronously and re-enter here. The outer loop continues, so the stack does not
+    // grow.
     if (this.#isPassing) return;
     this.#isPassing = true;
     while (!this.#isShut && this.#begun < this.#waiting.length) this.#waiting[this.#begun++]!();

@@ -1,6 +1,6 @@
 /**
- * Encodings: how Redis 7.2 would keep a value in its memory, for tools that ask. Told from the value alone, by the limits that Redis has
- * where nobody changed them.
+ * The encoding that Redis 7.2 would use for a value, for tools that call OBJECT ENCODING. It is derived from
+ * the value alone, with the default limits of Redis.
  */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
@@ -8,10 +8,12 @@ import { parseInteger } from '../../resp/number.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
 
-/** The longest string that is kept in one piece with its head. */
+/** The longest string with the `embstr` encoding. */
 const embeddedBytesMax = 44;
 const integerCharsMax = 20;
-/** What is packed has so many values at most, none of them longer than that; of a list all together count. */
+/**
+ * The limits of the compact encodings: element counts, the size of one element, and the total size of a list.
+ */
 const [hashSizeMax, setSizeMax, integersMax, valueBytesMax, listBytesMax] = [512, 128, 512, 64, 8192];
 
 function isInteger(bytes: Uint8Array): boolean {

@@ -1,10 +1,10 @@
 /**
- * Replies that are errors: Redis' words for what the client did wrong, and the one table from what a node
- * reports (`CodedError`) to what a Redis client sees.
+ * Error replies: the messages of Redis for client errors, and the mapping from node errors (`CodedError`) to
+ * RESP errors.
  *
- * Clients act on the first word. `TRYAGAIN` is known to cluster clients as "later, the same again", so
- * it stands for everything that was certainly not applied. `UNKNOWN` is ours: the write may or may not be
- * applied, now or later, and only reading the key tells. docs/reference/commands.md prints this table.
+ * Clients act on the error prefix. Cluster clients retry on `TRYAGAIN`, so it is used only where the command
+ * was certainly not applied. `UNKNOWN` is specific to Dure: the write may or may not be applied, now or
+ * later, and only a read of the key can tell. docs/reference/commands.md includes this mapping.
  */
 
 import type { CodedError, ErrorCode } from '../../base/errors.ts';
@@ -21,7 +21,7 @@ export class CommandError extends Error {
   }
 }
 
-/** The reply of a whole error line, `ERR syntax error`: the first word is the code. */
+/** Builds a reply from an error line such as `ERR syntax error`. The first word is the code. */
 export function errorReply(text: string): ErrorReply {
   const space = text.indexOf(' ');
   return space < 0 ? new ErrorReply(text, '') : new ErrorReply(text.slice(0, space), text.slice(space + 1));
@@ -37,14 +37,14 @@ export const ERROR_WRONG_PASSWORD: ErrorReply = errorReply(
 );
 export const ERROR_PROTOCOL_VERSION: ErrorReply = errorReply('NOPROTO unsupported protocol version');
 
-/** How an error code of the node is worded. `code` is the first word of the reply. */
+/** How a node error is presented to clients. `code` is the error prefix. */
 export interface ErrorWords {
   readonly code: string;
   readonly meaning: string;
   readonly advice: string;
 }
 
-/** For `outcome` `fail` and `none`: nothing was written. */
+/** Applies to the outcomes `fail` and `none`, in which nothing was written. */
 export const ERROR_WORDS: Readonly<Record<ErrorCode, ErrorWords>> = {
   'quorum-unreachable': {
     code: 'TRYAGAIN',
@@ -103,10 +103,10 @@ export const ERROR_WORDS: Readonly<Record<ErrorCode, ErrorWords>> = {
   invalid: { code: 'ERR', meaning: 'the request cannot be carried out', advice: '' },
 };
 
-/** Messages that say themselves that nothing came of the request (of storage, of limits). */
+/** Matches messages (of storage and limits) that already state that the request had no effect. */
 const saysNothingWasDone = /nothing was (written|done|flushed|changed)/;
 
-/** The reply for what the node reported. */
+/** Converts a node error to a reply. */
 export function replyOfError(error: CodedError): ErrorReply {
   if (error.outcome === 'unknown') {
     return new ErrorReply(

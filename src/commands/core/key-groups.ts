@@ -1,6 +1,7 @@
 /**
- * Which keys of a command one program can read or write together: those of one slot, with the linearizable keys apart from the
- * others. The two kinds are replicated by different protocols, so no transaction spans both.
+ * Groups a command's keys into sets that one transaction can access: keys of one slot, with the linearizable
+ * keys apart from the others. The two kinds are replicated by different protocols, so no transaction spans
+ * both.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -8,7 +9,10 @@ import { isSerial, type Policy } from '../../coordinator/policy.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import type { Call } from './command.ts';
 
-/** The most keys that MGET, MSET and their relatives hand to one program. A node is single-threaded, so a program delays all other requests. */
+/**
+ * The most keys that MGET, MSET and similar commands pass to one transaction. A node is single-threaded, so a
+ * transaction delays all other requests.
+ */
 export const GROUP_KEYS_MAX = 5000;
 
 export function areOfOneSlot(keys: readonly ByteString[]): boolean {
@@ -17,7 +21,7 @@ export function areOfOneSlot(keys: readonly ByteString[]): boolean {
   return keys.every((key) => slotOf(key) === slot);
 }
 
-/** The policy of a key for this call: its own, overridden by `DURE.WITH` or `DURE.CONSISTENCY`. */
+/** Returns the key's policy, with the overrides of `DURE.WITH` or `DURE.CONSISTENCY` applied. */
 export function policyOf({ node, requestOptions: { policy } }: Call, key: ByteString): Policy {
   const own = node.policyOf(key);
   return policy === undefined ? own : { ...own, ...policy };
@@ -29,7 +33,7 @@ export function isLed(call: Call, key: ByteString): boolean {
   return members.length > 1 && isSerial(policyOf(call, key), replicaCount);
 }
 
-/** Returns true if one program can work on all keys of a call. */
+/** Returns true if one transaction can access all keys of a call. */
 export function isOneGroup(call: Call): boolean {
   const { keys } = call;
   if (keys.length < 2) return true;
@@ -45,9 +49,9 @@ export interface KeyGroups {
 }
 
 /**
- * Divides the keys of a call into groups. In a command of several slots, keys without a hash tag stay single: they share a slot
- * by chance, and would make the command depend on that slot's coordinator.
- * @param staysSingle keys that must not go to a program
+ * Divides the keys of a call into groups. In a cross-slot command, keys without a hash tag stay single: they
+ * share a slot by chance, and would make the command depend on that slot's coordinator.
+ * @param staysSingle selects keys that must not join a transaction
  */
 export function groupsOf(call: Call, staysSingle?: (key: ByteString) => boolean): KeyGroups {
   const { keys } = call;

@@ -1,6 +1,4 @@
-/**
- * Where the keys are: for routing, for keeping order, and for COMMAND GETKEYS.
- */
+/** Extracts the keys from a command's arguments, for routing, pipeline ordering and COMMAND GETKEYS. */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
 import { KEY_BYTES_MAX } from '../../node/api/api.ts';
@@ -16,7 +14,7 @@ const errorReserved = errorReply(
   'ERR keys that begin with the byte 0xff and the name of a database in braces are reserved; nothing was done; use SELECT for keys of other databases',
 );
 
-/** Why a key cannot be used, whatever the command. */
+/** Returns an error if the key is too long or reserved. */
 export function refusalOfKey(key: ByteString): ErrorReply | undefined {
   const { length } = key;
   if (length > KEY_BYTES_MAX)
@@ -24,19 +22,25 @@ export function refusalOfKey(key: ByteString): ErrorReply | undefined {
   return databaseOf(key) === 0 ? undefined : errorReserved;
 }
 
-/** How many keys there are, as an argument says it. @throws CommandError where that is no number */
+/**
+ * Parses a `numkeys` argument.
+ * @throws CommandError if it is not an integer
+ */
 export function keyCountOf(args: readonly Uint8Array[], at: number, error?: ErrorReply): number {
   return clampedIntegerOf(args[at]!, error);
 }
 
-/** The keys of a command that says how many it has; none where it says nonsense, which its handler refuses. */
+/**
+ * Returns the keys after a `numkeys` argument, or none if the count is invalid, which the handler then
+ * rejects.
+ */
 function countedKeysOf(args: readonly Uint8Array[], countAt: number): readonly ByteString[] {
   const count = parseSafeInteger(args[countAt]!) ?? 0;
   if (count <= 0 || count > args.length - countAt - 1) return noKeys;
   return args.slice(countAt + 1, countAt + 1 + count).map((key) => byteString(key));
 }
 
-/** The keys among the arguments of a command. The number of arguments must fit its arity. */
+/** Returns the keys among a command's arguments. The arity must have been checked. */
 export function keysOf(command: Command, args: readonly Uint8Array[]): readonly ByteString[] {
   const spec = command.spec.keys;
   if (spec === undefined) return noKeys;
@@ -65,8 +69,9 @@ export function keysOf(command: Command, args: readonly Uint8Array[]): readonly 
 }
 
 /**
- * The keys that a command touches as they are stored: in the database of its connection, or where it says.
- * @param keys those among its arguments
+ * Returns a command's keys in stored form, prefixed with the connection's database or with the one that the
+ * command names.
+ * @param keys the keys as they appear in the arguments
  */
 export function storedKeysOf(
   command: Command,
@@ -75,14 +80,14 @@ export function storedKeysOf(
   keys: readonly ByteString[] = keysOf(command, args),
 ): readonly ByteString[] {
   const target = command.namesDatabase ? targetOf(command, args) : undefined;
-  // Channels lie in slots as keys do, and are the same for all databases.
+  // Shard channels hash to slots like keys, but are shared by all databases.
   const isOfAll = command.spec.keys?.flags === 'not_key';
   if ((database === 0 && target === undefined) || isOfAll) return keys;
   const own = keys.map((key) => databasePrefix(database) + key);
   return target === undefined ? own : [own[0]!, databasePrefix(target) + (keys[1] ?? keys[0]!)];
 }
 
-/** The database that COPY or MOVE names, if there is such a one. */
+/** Returns the target database of COPY or MOVE, if it names a valid one. */
 function targetOf({ fullName }: Command, args: readonly Uint8Array[]): number | undefined {
   if (fullName === 'move') return databaseNamed(args[2]!);
   let named: number | undefined;
@@ -91,7 +96,7 @@ function targetOf({ fullName }: Command, args: readonly Uint8Array[]): number | 
   return named;
 }
 
-/** The number of a database as it was typed; undefined if there is none. */
+/** Parses a database number. Returns undefined if it is invalid. */
 export function databaseNamed(bytes: Uint8Array): number | undefined {
   const database = parseSafeInteger(bytes);
   return database !== undefined && database >= 0 && database < DATABASE_COUNT ? database : undefined;

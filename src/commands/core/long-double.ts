@@ -1,11 +1,10 @@
 /**
- * Long doubles: the floating point of INCRBYFLOAT.
+ * Software `long double` arithmetic for INCRBYFLOAT.
  *
- * Redis adds in the 80-bit `long double` of x86 (64 bits of mantissa) and prints 17 places after the
- * point, so that `INCRBYFLOAT x 0.1` after `3` gives `3.1` and not `3.1000000000000001`. JavaScript has
- * only 64-bit doubles, so the same is done here exactly, with whole numbers: a value is
- * `mantissa × 2^exponent`, rounded to the nearest, ties to even (IEEE 754), after each step. Every node
- * gives the same digits, whatever it runs on.
+ * Redis adds in the 80-bit `long double` of x86 (a 64-bit mantissa) and prints 17 decimal places, so that
+ * `INCRBYFLOAT x 0.1` on `3` gives `3.1` and not `3.1000000000000001`. JavaScript has only 64-bit doubles, so
+ * this module emulates the format with bigints: a value is `mantissa × 2^exponent`, rounded to nearest, ties
+ * to even (IEEE 754), after each operation. Every node produces the same digits on any hardware.
  */
 
 /** A finite value, `mantissa × 2^exponent`, or an infinity (`mantissa` is then its sign). */
@@ -18,7 +17,7 @@ export interface LongDouble {
 export const LONG_DOUBLE_ZERO: LongDouble = { mantissa: 0n, exponent: 0, infinite: false };
 
 const mantissaBits = 64;
-/** The exponent of the smallest step, and the number of bits of the largest value. */
+/** The exponent of the smallest subnormal, and the bit length of the largest finite value. */
 const exponentMin = -16445;
 const magnitudeBitsMax = 16384;
 /** Powers of ten beyond which a value is infinite, or zero. */
@@ -31,8 +30,8 @@ const decimalPattern = /^([+-]?)(?:(\d+)\.?(\d*)|\.(\d+))(?:[eE]([+-]?\d+))?$/;
 const infinitePattern = /^([+-]?)inf(?:inity)?$/i;
 
 /**
- * The value a text stands for as `strtold` reads it over its whole length, or undefined: not a number, too
- * large, or so small that it would become zero. Unlike `strtold` it takes no hexadecimal.
+ * Parses the whole text as `strtold` does, except for hexadecimal. Returns undefined on invalid input,
+ * overflow or underflow to zero.
  */
 export function parseLongDouble(text: string): LongDouble | undefined {
   if (text.length >= charsMax) return undefined;
@@ -53,7 +52,7 @@ export function parseLongDouble(text: string): LongDouble | undefined {
   return match[1] === '-' ? { ...value, mantissa: -value.mantissa } : value;
 }
 
-/** The sum, or undefined where it is infinite or not a number. */
+/** Returns the sum, or undefined if it is infinite or NaN. */
 export function addLongDoubles(a: LongDouble, b: LongDouble): LongDouble | undefined {
   if (a.infinite || b.infinite) return undefined;
   const exponent = Math.min(a.exponent, b.exponent);
@@ -63,7 +62,7 @@ export function addLongDoubles(a: LongDouble, b: LongDouble): LongDouble | undef
   return exact < 0n ? { ...sum, mantissa: -sum.mantissa } : sum;
 }
 
-/** A finite value as C's `%.17Lf` prints it, without the zeros at the end of the fraction. */
+/** Formats a finite value like `%.17Lf` in C, without trailing zeros. */
 export function formatLongDouble(value: LongDouble): string {
   const negative = value.mantissa < 0n;
   const size = negative ? -value.mantissa : value.mantissa;
@@ -77,11 +76,11 @@ export function formatLongDouble(value: LongDouble): string {
   return negative && text !== '0' ? `-${text}` : text;
 }
 
-/** `numerator / denominator × 2^exponent`, not negative, rounded to what a long double holds. */
+/** Rounds the non-negative value `numerator / denominator × 2^exponent` to a long double. */
 function rounded(numerator: bigint, denominator: bigint, exponent: number): LongDouble {
   if (numerator === 0n) return LONG_DOUBLE_ZERO;
   let shift = mantissaBits - (bitLength(numerator) - bitLength(denominator));
-  // The quotient has 64 or 65 bits now; a step less if 65, or if the value lies below the normal range.
+  // The quotient now has 64 or 65 bits. Reduce the shift if it has 65, or if the value is subnormal.
   const quotientBits = bitLength(shiftedQuotient(numerator, denominator, shift));
   shift = Math.min(shift - (quotientBits - mantissaBits), exponent - exponentMin);
   const mantissa =
@@ -99,7 +98,7 @@ function shiftedQuotient(numerator: bigint, denominator: bigint, shift: number):
     : numerator / (denominator << BigInt(-shift));
 }
 
-/** The quotient rounded to the nearest whole number, ties to even. */
+/** Divides and rounds to the nearest integer, ties to even. */
 function dividedToEven(numerator: bigint, denominator: bigint): bigint {
   const quotient = numerator / denominator;
   const twice = (numerator % denominator) * 2n;

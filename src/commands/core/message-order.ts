@@ -1,9 +1,9 @@
 /**
- * Orders the messages for a subscribed connection with the replies to its own commands.
+ * Orders pub/sub messages for a subscribed connection relative to the replies to its own commands.
  *
- * Since Redis 7.2 a message that a command publishes to its own connection follows the command's reply. Here a command takes its
- * time, and several run at once. So every message that arrives while commands are running is sent behind the reply to the one
- * that started last. Messages keep their order among themselves.
+ * Since Redis 7.2, a message that a command publishes to its own connection follows the command's reply. In
+ * Dure commands are asynchronous, and several run at once. So a message that arrives while commands are
+ * running is sent after the reply to the most recently started one. Messages keep their relative order.
  */
 
 import { type PushReply, Replies, type RespValue } from '../../resp/value.ts';
@@ -11,10 +11,10 @@ import { type PushReply, Replies, type RespValue } from '../../resp/value.ts';
 /** Beyond this many bytes, held messages are sent at once: the output limits of the connection then apply to them. */
 const heldBytesMax = 1024 * 1024;
 
-/** Takes a reply; `undefined` where the client wants none. */
+/** Receives a reply, or `undefined` if the client disabled replies. */
 type Complete = (reply: RespValue | undefined) => void;
 
-/** A command that has started, and whose reply is not passed on yet. */
+/** A started command whose reply has not been passed on yet. */
 interface Started {
   readonly complete: Complete;
   isDone: boolean;
@@ -24,7 +24,7 @@ interface Started {
 
 export class MessageOrder {
   readonly #push: (bytes: Uint8Array) => void;
-  /** In the order of the pipeline. */
+  /** In pipeline order. */
   readonly #started: Started[] = [];
   #heldBytes = 0;
 
@@ -38,19 +38,22 @@ export class MessageOrder {
     return this.#started.length > 0;
   }
 
-  /** A command starts. @returns what takes its reply in place of `complete` */
+  /** Registers a starting command, and returns the callback to use in place of `complete`. */
   start(complete: Complete): Complete {
     const own: Started = { complete, isDone: false, reply: undefined, messages: [] };
     this.#started.push(own);
     return (reply) => {
       own.isDone = true;
-      // The next command may write over the bytes of a reply.
+      // Copy the reply, because the next command may overwrite its bytes.
       own.reply = reply instanceof Uint8Array ? new Uint8Array(reply) : reply;
       this.#release();
     };
   }
 
-  /** @param bytes the message encoded */
+  /**
+   * Holds a message until the most recently started command has replied.
+   * @param bytes the encoded message
+   */
   hold(value: PushReply, bytes: Uint8Array): void {
     this.#started.at(-1)!.messages.push({ value, bytes });
     this.#heldBytes += bytes.length;

@@ -1,9 +1,12 @@
 /**
- * Makes commands of several keys atomic within a slot.
+ * Makes multi-key commands atomic within a slot.
  *
- * A handler makes one request per key. `atomically` wraps the handler of every command that may name several keys: if they lie in
- * one slot, the command is sent to the slot's coordinator as a transaction of one command, and the same handler runs there on a view.
- * MGET, MSET, EXISTS and DEL treat each key independently, so they are first divided into the groups of `key-groups.ts`.
+ * A handler makes one request per key. `atomically` wraps the handler of every command that may name several
+ * keys: if they are in one slot, the command is sent to the slot's coordinator as a single-command
+ * transaction, and the same handler runs there on a view.
+ *
+ * MGET, MSET, EXISTS and DEL treat each key independently, so they are first divided into the groups of
+ * `key-groups.ts`.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -16,13 +19,16 @@ import { areOfOneSlot, GROUP_KEYS_MAX, groupsOf, isLed, isOneGroup, policyOf } f
 import { ERROR_TOO_MANY_VALUES, gather, performWith, VALUES_BYTES_MAX } from './node-requests.ts';
 import { readSnapshot } from './snapshot.ts';
 
-/** Groups of commands that work on what their keys hold. */
+/** The command groups that operate on the values of their keys. */
 export const VALUE_GROUPS: ReadonlySet<string> = new Set([
   ...['string', 'generic', 'hash', 'list', 'set', 'sorted-set', 'stream'],
   ...['bitmap', 'hyperloglog', 'geo'],
 ]);
 
-/** Makes the reply of a command from those of its parts. @param parts the positions of each part's keys */
+/**
+ * Combines the replies of a command's parts.
+ * @param parts the positions of each part's keys
+ */
 type Combine = (replies: readonly RespValue[], parts: readonly (readonly number[])[]) => RespValue;
 
 const sum: Combine = (replies) => replies.reduce<number>((total, reply) => total + Number(reply), 0);
@@ -44,15 +50,17 @@ const divisible: ReadonlyMap<string, Combine> = new Map([
   ['mset', () => OK],
 ]);
 
-/** The most keys that DEL hands to one program: it writes no values, so it may take more than `GROUP_KEYS_MAX`. */
+/**
+ * The most keys that DEL passes to one transaction. It writes no values, so it may exceed `GROUP_KEYS_MAX`.
+ */
 const deletedKeysMax = 20_000;
 
-/** Parts of one command in flight. The reply of each may have 32 MiB. */
+/** The most parts of one command in flight. Each reply may be up to 32 MiB. */
 const partsInFlightMax = 16;
 
 /**
- * The handler of a command, made atomic if the command may name several keys. Blocking commands and SORT are left as they are: the
- * former run other commands, which are wrapped, and SORT finds its keys as it runs.
+ * Wraps a handler to be atomic if its command may name several keys. Blocking commands are not wrapped,
+ * because they run other commands that are. Nor is SORT, which finds its keys as it runs.
  */
 export function atomically({ name, keys, group, flags }: CommandSpec, byKey: Handler): Handler {
   if (keys === undefined || !VALUE_GROUPS.has(group) || flags.includes('blocking') || keys.isVague)
@@ -67,14 +75,17 @@ export function atomically({ name, keys, group, flags }: CommandSpec, byKey: Han
   };
 }
 
-/** Returns true if a call may share a program with its neighbours in a pipeline, because it would run as one program anyway. */
+/**
+ * Returns true if a call may share a transaction with its neighbours in a pipeline, because it would run as
+ * one transaction anyway.
+ */
 export function mayShareProgram(call: Call): boolean {
   if (call.keys.length > 1) return !isBlind(call) && isOneGroup(call);
-  // SET with an expiry is ordered as an update, but adds a sibling; a program would replace all siblings.
+  // SET with an expiry is ordered as an update, but adds a sibling; a transaction would replace all siblings.
   return call.command.spec.order !== 'plain-write' || policyOf(call, call.key).conflicts !== 'siblings';
 }
 
-/** MSET: it does not depend on the old values, so it can do without the coordinator. */
+/** Returns true for MSET, which does not depend on the old values and so does not need the coordinator. */
 function isBlind({ command }: Call): boolean {
   return command.mode === 'write';
 }
@@ -87,9 +98,10 @@ function performInSlot(call: Call, byKey: Handler): void {
 }
 
 /**
- * A program needs a read quorum and the coordinator, which blind writes do not. If it certainly wrote nothing, keys that are not
- * linearizable are written one by one, and so are values too large for one program. After an unknown outcome they are not: the
- * program might still run, and overwrite what the client writes next.
+ * Writes the keys in one transaction. That needs a read quorum and the coordinator, which blind writes do
+ * not. So if it definitely wrote nothing, non-linearizable keys are written one by one, as are values too
+ * large for one transaction. There is no fallback after an unknown outcome: the transaction might still run,
+ * and overwrite the client's next write.
  */
 function writeTogether(call: Call, byKey: Handler): void {
   sendProgram([call], (error, replies) => {
@@ -115,7 +127,7 @@ function performDivided(call: Call, byKey: Handler, combine: Combine): void {
     else byKey(call);
     return;
   }
-  // A blind write adds a sibling; a program would replace all siblings.
+  // A blind write adds a sibling; a transaction would replace all siblings.
   const keepsSiblings = (key: ByteString): boolean => policyOf(call, key).conflicts === 'siblings';
   const { groups, singles } = groupsOf(call, isBlind(call) ? keepsSiblings : undefined);
   if (groups.length === 0) byKey(call);
@@ -123,7 +135,10 @@ function performDivided(call: Call, byKey: Handler, combine: Combine): void {
   else performParts(call, singles.length === 0 ? groups : [singles, ...groups], singles, byKey, combine);
 }
 
-/** The handler refuses an invalid MSET before it writes anything, so it must see all of it. */
+/**
+ * Returns true if MSET's arguments are valid. An invalid MSET must not be divided, so that the handler
+ * rejects it before any write.
+ */
 function arePairsValid({ args, keys, data }: Call): boolean {
   return (
     args.length % 2 === 1 &&
@@ -164,7 +179,7 @@ function performParts(
   gather<RespValue>(call, firstKeys, ask, answer, partsInFlightMax);
 }
 
-/** The reply if a part failed. A write of which another part succeeded is neither applied nor refused: `UNKNOWN`. */
+/** Returns the error reply if a part failed. A partially applied write replies `UNKNOWN`. */
 function failureOf(
   call: Call,
   replies: readonly RespValue[],

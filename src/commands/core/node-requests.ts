@@ -1,6 +1,6 @@
 /**
- * Requests: what nearly every handler does with the node, in one place: read a key, write it, update it,
- * or do one of these to many keys and gather what came of it.
+ * The node requests that most handlers share: read, write or update a key, or scatter requests over many keys
+ * and gather the results.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -16,7 +16,7 @@ import { CommandError, errorReply, replyOfError } from './error-replies.ts';
 
 export const ERROR_WRONG_TYPE: ErrorReply = errorReply(WRONG_TYPE);
 
-/** Reads the first key and gives its live row, or undefined, to `then`; an error is answered. */
+/** Reads the first key and passes its live row, or undefined, to `then`. Replies itself on an error. */
 export function readRow(
   call: Call,
   then: (row: Row | undefined) => void,
@@ -34,7 +34,7 @@ export function readRow(
   });
 }
 
-/** As `readRow` for a string's value; a key of another kind is answered with WRONGTYPE. */
+/** Like `readRow`, for a string value. Replies WRONGTYPE for a key of another type. */
 export function readString(
   call: Call,
   then: (value: Uint8Array | undefined) => void,
@@ -49,8 +49,8 @@ export function readString(
 }
 
 /**
- * Reads a key and gives what it holds: the bytes of a string, a collection, or undefined.
- * @param ofLarge answers in its place for a large collection, which is then not brought here
+ * Reads a key and passes its string value, its collection or undefined to `then`.
+ * @param onLarge if given, is called instead for a large collection, which is then not transferred
  */
 export function readContent(
   call: Call,
@@ -71,7 +71,7 @@ export function readContent(
       const found: CollectionDone = (failure, collection) => {
         if (failure !== undefined) call.fail(failure);
         else if (collection!.isClosed) ofLarge!();
-        // It became something else in between.
+        // The key changed type between the two reads.
         else if (!collection!.isCollection) readContent(call, then, key, ofLarge);
         else {
           context.statistics.keyspaceHits++;
@@ -83,7 +83,7 @@ export function readContent(
   });
 }
 
-/** Writes the first key without looking at it, and replies OK. */
+/** Writes the first key blindly, and replies OK. */
 export function writeBody(call: Call, body: RowBody): void {
   call.data.write(call.key, body, call.requestOptions, (error, progress) => {
     if (error !== undefined) {
@@ -95,7 +95,7 @@ export function writeBody(call: Call, body: RowBody): void {
   });
 }
 
-/** Runs an update on the first key and replies what it replies, or what `render` makes of that. */
+/** Runs an update function on the first key, and replies with its result, converted by `render`. */
 export function update(
   call: Call,
   operation: string,
@@ -108,12 +108,15 @@ export function update(
   });
 }
 
-/** The options for a step of a command of which others hear as a whole. */
+/** Returns request options that suppress keyspace events, for one step of a command that emits its own. */
 export function silent({ requestOptions }: Call): RequestOptions {
   return { ...requestOptions, isSilent: true };
 }
 
-/** Runs an update on any key of the call. @param options those of the call if left out */
+/**
+ * Runs an update function on any key of the call.
+ * @param options defaults to the call's options
+ */
 export function updateKey(
   call: Call,
   key: ByteString,
@@ -128,7 +131,7 @@ export function updateKey(
   });
 }
 
-/** What an update replied, as it is sent. */
+/** Converts the result of an update to a RESP value. */
 export function replyOfUpdate(reply: UpdateReply): RespValue {
   if (reply instanceof UpdateError) return errorReply(reply.message);
   return isList(reply) ? reply.map(replyOfUpdate) : reply;
@@ -149,7 +152,7 @@ export function oneOrZero(reply: UpdateReply): RespValue {
 }
 
 /**
- * Runs a handler on behalf of a call, and gives its reply to `done` and not to the client.
+ * Runs a handler on behalf of a call, and passes its reply to `done` instead of the client.
  * @param own the command, arguments or keys, where they differ from those of the call
  */
 export function performWith(
@@ -177,12 +180,14 @@ export function performWith(
   }
 }
 
-/** How many parts of one command are under way at once, so that one client cannot take all there are. */
+/**
+ * The most concurrent requests of one command, so that one client cannot exhaust the node's request limit.
+ */
 const partsMax = 256;
 
 /**
- * Does something to each of `keys`, many at once, and gives what came of each, in order, to `then`. After an
- * error no more is begun, and the answer is `errorOfParts`.
+ * Runs `request` concurrently for each key, and passes the results to `then` in key order. After an error it
+ * starts no more requests, and replies with `errorOfParts`.
  */
 export function gather<T>(
   call: Call,
@@ -197,7 +202,8 @@ export function gather<T>(
   let ended = 0;
   let beginning = false;
   const begin = (): void => {
-    // Answers may come at once: this loop, and not the stack, goes on then.
+    // A request may complete synchronously and re-enter here. The outer loop continues, so the stack does not
+    // grow.
     if (beginning) return;
     beginning = true;
     while (begun < keys.length && begun - ended < inFlightMax && errors.length === 0) {
@@ -219,7 +225,10 @@ export function gather<T>(
   begin();
 }
 
-/** All values are in memory before the first is sent: far more than a client may be sent at once. */
+/**
+ * Bounds the memory of one multi-key read, which buffers all values before it replies. This is far above a
+ * client's output limit.
+ */
 export const VALUES_BYTES_MAX: number = 512 * 1024 * 1024;
 export const ERROR_TOO_MANY_VALUES: CodedError = new CodedError(
   'invalid',
@@ -227,7 +236,7 @@ export const ERROR_TOO_MANY_VALUES: CodedError = new CodedError(
   `the values are more than ${VALUES_BYTES_MAX} bytes together; ask for less at a time`,
 );
 
-/** As `gather`, of values or rows: too many bytes of them are an error. */
+/** Like `gather`, for values or rows. Fails if they exceed `VALUES_BYTES_MAX` in total. */
 export function gatherValues<T extends Uint8Array | undefined>(
   call: Call,
   keys: readonly ByteString[],
@@ -244,8 +253,8 @@ export function gatherValues<T extends Uint8Array | undefined>(
 }
 
 /**
- * The reply for a command of which some parts failed. If none was applied, nor was the command; if some
- * were, nobody can say it was or it was not: `UNKNOWN`.
+ * Returns the reply for a command of which some parts failed: their error if no part can have been applied,
+ * and otherwise `UNKNOWN`.
  */
 export function errorOfParts(errors: readonly CodedError[], ended: number, partCount: number): ErrorReply {
   const unknown = errors.find((error) => error.outcome === 'unknown');

@@ -1,8 +1,8 @@
 /**
- * What programs publish, and the events of their keys: it goes out once, when what they wrote is acknowledged. A program may
- * run several times before that, and what it writes may come to nothing.
+ * Buffers the messages and keyspace events of a transaction or script. They are published once, after its
+ * writes are acknowledged, because it may run several times and may never commit.
  *
- * Until then the messages travel behind the replies of their program: `[kind, channel, message]`.
+ * Until then each travels after the transaction's replies, as `[kind, channel, message]`.
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
@@ -10,7 +10,7 @@ import type { NodeApi } from '../../node/api/api.ts';
 import type { TopicKind } from '../../node/api/pubsub.ts';
 import type { RespValue } from '../../resp/value.ts';
 
-/** An event: its name stands for the channel, the key for the message. */
+/** The kind of a keyspace event. `channel` holds the event name, and `message` the key. */
 export const KEY_EVENT = 99;
 
 export interface Published {
@@ -28,7 +28,10 @@ export function publishedOf(value: RespValue): Published {
   return { kind, channel: byteString(channel), message };
 }
 
-/** Publishes them in their order. `done` is called when all were handed over, or have failed: the script is done anyway. */
+/**
+ * Publishes the messages in order. Calls `done` when each was handed over or has failed; a failure does not
+ * affect the script's outcome.
+ */
 export function publishAll(node: NodeApi, messages: readonly Published[], done: () => void): void {
   let waiting = messages.length + 1;
   const published = (): void => {

@@ -1,7 +1,9 @@
 /**
- * The values that a connection wrote last, for `CLIENT TRACKING ON NOLOOP`: it knows them, and is not told of them.
+ * The values that a connection wrote most recently, so that `CLIENT TRACKING ON NOLOOP` can suppress
+ * invalidations for them.
  *
- * Of commands whose outcome the client cannot know (APPEND, transactions, scripts) nothing is kept: it is told of these.
+ * Nothing is recorded for commands whose resulting value the client cannot know (APPEND, transactions,
+ * scripts); these still invalidate.
  */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
@@ -9,14 +11,14 @@ import type { RequestOptions } from '../../node/api/api.ts';
 import { ErrorReply, OK, type RespValue } from '../../resp/value.ts';
 import type { KeyMode } from './pipeline-order.ts';
 
-/** What of a command tells what it reads and writes: a `Command` has it. */
+/** The part of `Command` that tracking needs. */
 export interface CommandTraits {
   readonly fullName: string;
   readonly spec: { readonly group: string };
   readonly flags: ReadonlySet<string>;
 }
 
-/** A command that runs: a `Call`, as much of it as matters to who keeps values. */
+/** The part of `Call` that tracking needs. */
 export interface TrackedCall {
   readonly command: CommandTraits;
   readonly mode: KeyMode;
@@ -26,13 +28,13 @@ export interface TrackedCall {
   readonly context: { readonly table: { readonly all: readonly CommandTraits[] } };
 }
 
-/** Keys that are remembered; the oldest make room. */
+/** The most keys recorded. The oldest are evicted first. */
 const keysMax = 1024;
-/** A larger value is not. */
+/** Larger values are not recorded. */
 const valueBytesMax = 16 * 1024;
 
 export class OwnWrites {
-  /** Null: deleted. */
+  /** Null marks a deleted key. */
   readonly #values: Map<ByteString, Uint8Array | null> = new Map();
 
   get(key: ByteString): Uint8Array | null | undefined {
@@ -47,7 +49,7 @@ export class OwnWrites {
     this.#values.clear();
   }
 
-  /** A command that may have written was answered. */
+  /** Records the values that a completed command wrote. */
   note({ command, args, keys }: TrackedCall, reply: RespValue | undefined): void {
     for (const [at, key] of keys.entries()) {
       this.#values.delete(key);
@@ -59,7 +61,9 @@ export class OwnWrites {
   }
 }
 
-/** What a key holds after a command, as far as who sent it can know; null for nothing. */
+/**
+ * Returns a key's value after a command: null if it was deleted, or undefined if the client cannot know it.
+ */
 function written(
   name: string,
   args: readonly Uint8Array[],

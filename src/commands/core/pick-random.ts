@@ -1,4 +1,4 @@
-/** HRANDFIELD, SRANDMEMBER, SPOP and ZRANDMEMBER: some values of a collection, by chance. */
+/** Random sampling from a collection, for HRANDFIELD, SRANDMEMBER, SPOP and ZRANDMEMBER. */
 
 import type { ByteString } from '../../base/bytes.ts';
 import { Prng } from '../../base/prng.ts';
@@ -11,19 +11,25 @@ const errorRange = errorReply('ERR value is out of range');
 const errorNoOpposite = errorReply(
   'ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807',
 );
-/** One reply with repeats has so many values at most, and so many bytes of them: a small collection must not fill the memory. */
+/**
+ * Limits on the elements and bytes of a reply with duplicates, so that a small collection cannot exhaust
+ * memory.
+ */
 const repeatsMax = 2 ** 20;
 const repeatsBytesMax = 16 * 1024 * 1024;
 
-/** A number whose sign says how it is meant: Redis takes none whose opposite does not fit 64 bits. Large ones are not exact. */
+/**
+ * Parses a count whose sign selects a mode. As in Redis, its negation must fit in 64 bits. Large values lose
+ * precision.
+ */
 export function signedCountOf(bytes: Uint8Array): number {
   const count = integerOf(bytes);
   return count === -(2n ** 63n) ? refuse(errorNoOpposite) : Number(count);
 }
 
 /**
- * The count of HRANDFIELD and ZRANDMEMBER; undefined where there is none.
- * @param word may follow it, and asks for pairs: Redis must be able to count both halves then
+ * Parses the optional count of HRANDFIELD and ZRANDMEMBER.
+ * @param word the keyword that requests pairs; with it, Redis requires twice the count to fit in 64 bits
  */
 export function pairCountOf(args: readonly Uint8Array[], word: string): number | undefined {
   if (args.length === 2) return undefined;
@@ -34,22 +40,22 @@ export function pairCountOf(args: readonly Uint8Array[], word: string): number |
   return exact >= 2n ** 62n || exact <= -(2n ** 62n) ? refuse(errorRange) : count;
 }
 
-/** A source of chance for one run of a command. */
+/** Returns a random number generator for one execution of a command. */
 export function randomOf(call: Call): Prng {
   return new Prng(call.context.scripts.seed());
 }
 
-/** What is picked from: the names of a collection, which are not to be listed for that. */
+/** The names of a collection, accessible by index so that sampling need not list them all. */
 export interface Choice {
   readonly size: number;
   names(): ByteString[];
   nameAt(place: number): ByteString | undefined;
 }
 
-/** `count` different ones of `items`; all of them where there are fewer. */
+/** Picks `count` distinct items, or all items if there are fewer. */
 export function pickSome(random: Prng, items: Choice, count: number): ByteString[] {
   if (count >= items.size) return items.names();
-  // Whatever was drawn gives its place to one that was not (Fisher and Yates), and only what moved is written down.
+  // A partial Fisher-Yates shuffle that records only the swapped positions.
   const moved: Map<number, number> = new Map();
   const picked: ByteString[] = [];
   for (let left = items.size; picked.length < count; left--) {
@@ -61,9 +67,9 @@ export function pickSome(random: Prng, items: Choice, count: number): ByteString
 }
 
 /**
- * As many as a client asked for. With `count` below 0 any may come again.
- * @param withValues the reply has them beside the names
- * @throws CommandError for more repeats than one reply may have
+ * Picks as many items as the client requested. A negative `count` allows duplicates.
+ * @param withValues the reply includes the values, which then count towards its size
+ * @throws CommandError if a reply with duplicates would be too large
  */
 export function pickCounted(
   random: Prng,
@@ -82,7 +88,7 @@ export function pickCounted(
   return picked;
 }
 
-/** `count` of `items`, of which any may come again. */
+/** Picks `count` items with replacement. */
 export function pickWithRepeats(random: Prng, items: Choice, count: number): ByteString[] {
   if (items.size === 0) return [];
   return Array.from({ length: count }, () => items.nameAt(random.below(items.size))!);

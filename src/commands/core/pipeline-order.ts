@@ -1,65 +1,69 @@
 /**
- * Lane: keeps the commands of one connection in order where order can be seen.
+ * Runs the pipelined commands of one connection concurrently, but in order wherever the order is observable.
  *
- * A client that pipelines `SET a 1`, `GET a`, `GET b` must read its own 1, but `GET b` need not wait
- * for the quorum of `SET a`. So commands wait in one queue, and the first of them starts as soon as nothing under way
- * touches its keys; a *barrier* (HELLO, WAIT, FLUSHALL, …) waits until nothing is under way, and then runs alone.
+ * A client that pipelines `SET a 1`, `GET a`, `GET b` must read its own write, but `GET b` need not wait for
+ * the quorum of `SET a`. Commands wait in one FIFO queue, and the head starts as soon as no running command
+ * conflicts with its keys. A barrier (HELLO, WAIT, FLUSHALL, …) waits for all running commands, and then runs
+ * alone.
  *
- * On one key: reads run together; blind writes run together where the caller says their order is kept
- * below; everything else one after the other.
+ * On one key, reads run concurrently, and so do blind writes if the node preserves their order. All other
+ * combinations run serially.
  */
 
 import { assert } from '../../base/assert.ts';
 import type { ByteString } from '../../base/bytes.ts';
 
-/** What a command does to its keys. `write` does not look at what was there, `update` does. */
+/** How a command accesses its keys. A `write` is blind; an `update` is a read-modify-write. */
 export type KeyMode = 'read' | 'write' | 'update';
 
 export interface Footprint {
   /** The keys it touches; empty for a command that touches none. */
   readonly keys: readonly ByteString[];
   readonly mode: KeyMode;
-  /** Whether it waits for all before it and holds back all after it. */
+  /** True if it waits for all earlier commands and blocks all later ones. */
   readonly barrier: boolean;
-  /** Whether it waits for the writes before it, of whatever key; it holds back nothing. */
+  /** True if it waits for all earlier writes, to any key. Once started, it blocks nothing. */
   readonly afterWrites: boolean;
-  /** Whether blind writes to its key may overlap, their order being kept by the node. */
+  /** True if it may overlap with other blind writes to its keys, because the node preserves their order. */
   readonly overlaps: boolean;
-  /** Runs it. `leave` must be called once when it is complete. */
+  /** Runs the command. `leave` must be called once when it completes. */
   start(): void;
 }
 
-/** Commands of one connection that may be under way at once. */
+/** The most commands of one connection that run concurrently. */
 const runningMax = 128;
 
-/** More than writes can run at once, so that an update is told from them. */
+/** Exceeds any number of concurrent writes, so that an update can be distinguished from them. */
 const updateWeight = 1_000_000;
 const weights: Readonly<Record<KeyMode, number>> = { read: 1, write: -1, update: -updateWeight };
 
 export class Lane {
-  /** Of each key in use: the number of reads, or minus that of writes, or `-updateWeight`. */
+  /** For each key in use: the number of reads, the negated number of writes, or `-updateWeight`. */
   readonly #keys = new Map<ByteString, number>();
   readonly #queue: Footprint[] = [];
   #queueAt = 0;
   #running = 0;
-  /** The one that runs, if only one does: its keys are noted when a second comes. */
+  /**
+   * The only running command, if there is just one. Its keys are locked lazily, when a second command
+   * arrives.
+   */
   #alone: Footprint | undefined;
   #barrier = false;
-  /** Commands under way that may change something. */
+  /** The number of running commands that may write. */
   #writing = 0;
   #draining = false;
 
-  /** Commands that were entered and did not leave. */
+  /** The number of running and queued commands. */
   get pending(): number {
     return this.#running + this.#queue.length - this.#queueAt;
   }
 
-  /** Commands that did not start yet. */
+  /** The number of queued commands. */
   get waiting(): number {
     return this.#queue.length - this.#queueAt;
   }
 
-  /** Starts a command, now or as soon as its turn comes. */
+  /** Starts a command, or queues it until it can start. */
   enter(command: Footprint): void {
     if (this.#queueAt < this.#queue.length || !this.#isFree(command)) {
       this.#queue.push(command);
@@ -68,7 +72,7 @@ export class Lane {
     this.#run(command);
   }
 
-  /** A command that was started is complete. */
+  /** Marks a started command as complete. */
   leave(command: Footprint): void {
     assert(this.#running > 0, 'a command leaves a lane that it entered');
     this.#running--;
@@ -80,8 +84,8 @@ export class Lane {
   }
 
   /**
-   * Takes from the queue what comes next and `joins`, as if it had started: it is carried out with the command that starts
-   * now, and leaves as any other.
+   * Dequeues commands while `joins` accepts them, and marks them as running without starting them. The caller
+   * executes them with the current command, and calls `leave` for each.
    */
   takeNext(joins: (next: Footprint) => boolean): Footprint[] {
     const taken: Footprint[] = [];
@@ -119,7 +123,7 @@ export class Lane {
     else for (const key of command.keys) this.#hold(key, command.mode);
   }
 
-  /** Not recursive, however many commands complete at once. */
+  /** Starts queued commands. It does not recurse, however many complete synchronously. */
   #drain(): void {
     if (this.#draining) return;
     this.#draining = true;

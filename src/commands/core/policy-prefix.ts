@@ -1,9 +1,9 @@
 /**
- * `DURE.WITH policy-words… DO COMMAND args…`: a policy for one command.
+ * Parses `DURE.WITH policy… DO COMMAND args…`, which overrides the policy for one command.
  *
- * The words are taken off and the command is handled as any other; it need not know that there is a prefix. Clients send
- * the same few prefixes again and again, so what each comes to is remembered: a request then gets the very policy object
- * of the one before it, which `Policies.of` (`src/node/requests/policies.ts`) knows already.
+ * The prefix is stripped, and the command is handled like any other. Clients repeat the same few prefixes, so
+ * parsed policies are cached. Requests then share one policy object, which hits the cache of `Policies.of`
+ * (`src/node/requests/policies.ts`).
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -15,45 +15,47 @@ import { ErrorReply } from '../../resp/value.ts';
 import { isWord } from './arguments.ts';
 import { errorReply, replyOfError } from './error-replies.ts';
 
-/** The least there can be: `DURE.WITH word DO COMMAND`. */
+/** The shortest form is `DURE.WITH token DO COMMAND`. */
 export const prefixArgumentsMin = 4;
 
-/** A policy has at most seven words; no key or value further on is taken for DO. */
+/** A policy has at most seven tokens, so a later key or value is never mistaken for DO. */
 const wordsMax = 8;
-/** Texts that are remembered; when there are more, all are forgotten. */
+/** The most cached prefixes. The cache is cleared when it is full. */
 const textsMax = 64;
 
 const errorNoDo = errorReply(
   'ERR DURE.WITH: expected DO and a command after the words of a policy, as in DURE.WITH PC/EC DO GET key',
 );
 
-/** What stands before a command. */
+/** A parsed prefix. */
 export interface ReadPrefix {
-  /** The argument that is the command's name. */
+  /** The index of the command name. */
   readonly commandAt: number;
   readonly options: RequestOptions;
 }
 
-/** Where the command stands in `DURE.WITH … DO …`; undefined if there is no DO, or nothing after it. */
+/**
+ * Returns the index of the command name in `DURE.WITH … DO …`, or undefined if DO or the command is missing.
+ */
 export function commandAtOf(args: readonly Uint8Array[]): number | undefined {
   const end = Math.min(args.length - 1, wordsMax + 2);
   for (let at = 1; at < end; at++) if (isWord(args[at]!, 'DO')) return at + 1;
   return undefined;
 }
 
-/** Reads prefixes, and remembers them. */
+/** Parses and caches prefixes. */
 export class PolicyPrefix {
   readonly #options: Map<ByteString, RequestOptions> = new Map();
   #n = 0;
 
-  /** @returns an error reply for words that are no policy, or one that is impossible with N replicas. */
+  /** Parses a prefix. Returns an error if the policy is invalid, or impossible with `n` replicas. */
   read(args: readonly Uint8Array[], n: number): ReadPrefix | ErrorReply {
     const commandAt = commandAtOf(args);
     if (commandAt === undefined) return errorNoDo;
     let text = '';
     for (let at = 1; at < commandAt - 1; at++) {
       const word = args[at]!;
-      // Longer than any policy: of a word of megabytes no more is looked at.
+      // Truncate a token that is longer than any policy; it may be megabytes long.
       text += byteString(word.length > POLICY_TEXT_MAX ? word.subarray(0, POLICY_TEXT_MAX + 1) : word);
       text += ' ';
     }

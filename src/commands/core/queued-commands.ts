@@ -1,5 +1,6 @@
 /**
- * The commands between MULTI and EXEC: checked and answered `QUEUED` when they come, carried out by EXEC.
+ * The commands between MULTI and EXEC. Each is validated and answered with `QUEUED` on arrival, and executed
+ * by EXEC.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -11,16 +12,16 @@ export interface QueuedCommand {
   readonly keys: readonly ByteString[];
 }
 
-/** Bytes of the arguments of one transaction: what fits in a message between nodes. */
+/** The most argument bytes in one transaction, which must fit in one peer message. */
 export const TRANSACTION_BYTES_MAX: number = 7 * 1024 * 1024;
 
 export class QueuedCommands {
   readonly list: QueuedCommand[] = [];
-  /** One of them was refused: EXEC does nothing. */
+  /** A command was rejected, so EXEC will abort. */
   isSpoilt = false;
   #bytes = 0;
 
-  /** False if that is too much for one transaction. */
+  /** Queues a command. Returns false if the transaction would be too large. */
   add(queued: QueuedCommand): boolean {
     for (const arg of queued.args) this.#bytes += arg.length + 4;
     if (this.#bytes > TRANSACTION_BYTES_MAX) return false;

@@ -1,17 +1,18 @@
 /**
- * The keys that a connection read last. When it is told to drop everything, these are named first: clients exist, node-redis
- * among them, that forget by that word which reads are on their way, and then keep for good what these bring.
+ * The keys that a connection read most recently. They are invalidated by name before a full invalidation,
+ * because some clients, including node-redis, forget their in-flight reads on a full invalidation and then
+ * cache the stale replies forever.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
 
-/** So long a reply may lie unread at the client, milliseconds. */
+/** How long a reply may stay unprocessed at the client, in milliseconds. */
 const spanMs = 1000;
-/** And so many of them: what a socket hands over at a time. */
+/** The most keys in one window: about as many replies as one socket read delivers. */
 const keysMax = 4096;
 
 export class RecentReads {
-  /** Two spans: the one that fills, and the one before. */
+  /** The current window and the previous one. */
   #keys: Set<ByteString> = new Set();
   #before: ReadonlySet<ByteString> = new Set();
   #beganAt = 0;
@@ -30,7 +31,7 @@ export class RecentReads {
     this.#beganAt = now;
   }
 
-  /** Gives them, and forgets them. */
+  /** Returns the keys of both windows, and clears them. */
   take(now: number): readonly ByteString[] {
     this.#turn(now);
     const keys = [...new Set([...this.#before, ...this.#keys])];

@@ -1,11 +1,10 @@
 /**
- * Redirections: what a node that serves no more says to clients of Redis Cluster, in words that all of them act upon by
- * themselves.
+ * Redirects Redis Cluster clients away from a node that has stopped serving.
  *
- * `LOADING` ("use another node") is an error to most of these clients. `MOVED` and `ASK` are not: they send the same
- * command to the node that is named. So a node that is no owner any more says `MOVED`, for good, whereupon they also
- * fetch the map anew, in which it is not; one that drains says `ASK`, for this once, since it will be back. Either way
- * nothing was done. A client that knows neither sees an error, as it would with `LOADING`.
+ * Most of these clients surface `LOADING` as an error, but follow `MOVED` and `ASK` automatically. A node
+ * that has left the ring replies `MOVED`, which also makes clients refresh their slot map. A draining node
+ * replies `ASK`, which applies to one command, because the node will return. In both cases nothing was
+ * executed. Other clients see an error, as they would with `LOADING`.
  */
 
 import type { MemberView } from '../../node/api/api.ts';
@@ -13,7 +12,10 @@ import { ErrorReply } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { Call } from './command.ts';
 
-/** The reply in place of a refusal; undefined if nobody else can be named, or this node will serve again at once. */
+/**
+ * Returns a redirection to replace a `LOADING` error, or undefined if there is no target or this node will
+ * serve again shortly.
+ */
 export function redirectionOf(call: Call): ErrorReply | undefined {
   const { keys, node, context } = call;
   const [first] = keys;
@@ -27,7 +29,7 @@ export function redirectionOf(call: Call): ErrorReply | undefined {
   return new ErrorReply(isOwner ? 'ASK' : 'MOVED', `${slot} ${other.host}:${other.respPort}`);
 }
 
-/** The first owner of a slot that takes Redis clients, one that lives before one that does not. */
+/** Returns the first other replica of a slot that accepts Redis clients, preferring a live one. */
 function otherOwner({ node }: Call, slot: number): MemberView | undefined {
   const members = new Map(node.members().map((member) => [member.id, member]));
   const others = node.table.preferenceList(slot).flatMap((id) => {

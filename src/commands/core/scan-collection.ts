@@ -1,6 +1,6 @@
 /**
- * HSCAN, SSCAN and ZSCAN: a collection in pages. The cursor is a place in the order of the hashes of the names, so whatever is there from
- * the first page to the last is met, however the collection changes meanwhile.
+ * HSCAN, SSCAN and ZSCAN. The cursor is a position in the hash order of the names, so an element that exists
+ * during the whole scan is returned, however the collection changes.
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
@@ -16,16 +16,19 @@ import { errorReply } from './error-replies.ts';
 
 const errorCursor = errorReply('ERR invalid cursor');
 const countDefault = 10;
-/** What Redis would keep so is one page there, whatever the cursor. */
+/** Redis returns a collection with one of these encodings in a single page, regardless of the cursor. */
 const packed: ReadonlySet<string> = new Set(['listpack', 'intset']);
 
-/** Any unsigned number of 64 bits, and nothing for 0, as in Redis. One that was never given out here may lie behind the last page. */
+/**
+ * Parses a cursor: any unsigned 64-bit integer, or an empty string for 0, as in Redis. An arbitrary cursor
+ * may be past the last page.
+ */
 function cursorOf(bytes: Uint8Array): number {
   const text = byteString(bytes);
   return /^(\+?\d{1,20})?$/.test(text) && BigInt(text) < 2n ** 64n ? Number(text) : refuse(errorCursor);
 }
 
-/** What follows key and cursor: a pattern, a number, and a word of its own that a command may know. */
+/** Parses the options after the cursor: MATCH, COUNT and an optional command-specific keyword. */
 function optionsOf(args: readonly Uint8Array[], word: string | undefined) {
   let pattern: ByteString = '*';
   let count = countDefault;
@@ -46,12 +49,14 @@ function optionsOf(args: readonly Uint8Array[], word: string | undefined) {
   return { pattern, count, hasWord };
 }
 
-/** What is answered of a name; `isBrief` where the client gave the word. */
+/**
+ * Returns the reply items for one element. `isBrief` is true if the client gave the command-specific keyword.
+ */
 type Show = (name: ByteString, value: NamedValue, isBrief: boolean) => readonly RespValue[];
 
 /**
- * The command that scans collections of one kind.
- * @param word of the command: NOVALUES
+ * Returns the scan handler for one collection type.
+ * @param word the command-specific keyword, such as NOVALUES
  */
 export function scanning(kind: number, show: Show, word?: string): Handler {
   return readingAny((call, collection) => page(call, collection!, kind, show, word));
@@ -60,7 +65,7 @@ export function scanning(kind: number, show: Show, word?: string): Handler {
 function page({ args }: Call, collection: Collection, kind: number, show: Show, word?: string): RespValue {
   const cursor = cursorOf(args[2]!);
   expectKind(collection, kind);
-  // Nobody looks at the options then, as in Redis.
+  // As in Redis, the options are not validated for a missing key.
   if (collection.kind === 0) return [bytesOf('0'), []];
   const { pattern, count, hasWord } = optionsOf(args, word);
   let names: readonly ByteString[] = [];
@@ -70,7 +75,7 @@ function page({ args }: Call, collection: Collection, kind: number, show: Show, 
     const from = byHash.placeOf(byHash.find(({ name }) => murmur3(name) < cursor));
     const placeAt = (at: number): number => murmur3(byHash.at(at)!.name);
     let end = Math.min(from + count, size);
-    // A page ends between two places, never between two names at one.
+    // A page must not end between two names with the same hash.
     while (end > from && end < size && placeAt(end) === placeAt(end - 1)) end++;
     next = end < size ? placeAt(end) : 0;
     names = byHash.slice(from, end).map(({ name }) => name);

@@ -1,5 +1,6 @@
 /**
- * What commands need for scripts. `src/commands/operations.ts` makes it, once for a node: its doors and its programs share it.
+ * The scripting services of commands. `src/commands/operations.ts` creates one instance per node, shared by
+ * its listeners and transactions.
  */
 
 import type { KeysApi, NodeApi } from '../../node/api/api.ts';
@@ -23,12 +24,14 @@ export interface ServerState {
 export interface ScriptsContext {
   readonly engine: ScriptEngine<RespValue>;
   readonly libraries: LibraryBook;
-  /** What users were refused here, in scripts and elsewhere. */
+  /** The ACL denials on this node, from scripts and from other commands. */
   readonly denials: DenialLog;
-  /** Set by the dispatcher, which is created after the node. Without it scripts cannot ask about the server. */
+  /**
+   * Set by the dispatcher, which is created after the node. Without it, scripts cannot query server state.
+   */
   server?: ServerState;
-  /** 32 bits by chance, for `math.random`. */
+  /** Returns 32 random bits, to seed `math.random`. */
   seed(): number;
-  /** Runs a script here, on these keys. */
+  /** Runs a script on this node against the given key space. */
   run(data: KeysApi, run: ScriptRun): ScriptResult;
 }

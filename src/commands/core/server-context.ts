@@ -1,26 +1,29 @@
 /**
- * What commands need to know of the world around the node: the other connections, the process, the
- * configuration, the password. The server and the composition root implement it; tests fake it.
+ * The server state that commands need beyond the node: connections, process statistics, configuration and the
+ * password. The server and the composition root implement it; tests fake it.
  */
 
 import type { Random } from '../../ports/random.ts';
 import type { Session } from './session.ts';
 
-/** A parameter of CONFIG GET and CONFIG SET. `src/commands/server/config-parameters.ts` makes the usual kinds. */
+/**
+ * A parameter of CONFIG GET and CONFIG SET. `src/commands/server/config-parameters.ts` builds the common
+ * kinds.
+ */
 export interface Setting {
-  /** Lower case, as in redis.conf; our own begin with `dure-`. */
+  /** Lower case, as in redis.conf. Dure's own parameters begin with `dure-`. */
   readonly name: string;
-  /** The value as redis.conf writes it. Secrets are masked. */
+  /** Returns the value in redis.conf syntax. Secrets are masked. */
   get(): string;
-  /** What is wrong with a new value, or undefined if it may be set. Left out: it cannot be changed. */
+  /** Returns the reason why a new value is invalid, or undefined. Omitted for a read-only parameter. */
   problem?(value: string): string | undefined;
-  /** Called after `problem` found nothing. `done` is told why it could not be set, if so. */
+  /** Applies a value that `problem` accepted. `done` receives the reason if that fails. */
   set?(value: string, done: (problem?: string) => void): void;
-  /** Of what cannot be changed here: what changes it. */
+  /** For a read-only parameter: how to change it instead. */
   readonly instead?: string;
 }
 
-/** Measured figures of the process and its sockets. Counts are since start or the last RESETSTAT. */
+/** Statistics of the process and its sockets. Counters cover the time since startup or the last RESETSTAT. */
 export interface ServerFigures {
   readonly processId: number;
   readonly tcpPort: number;
@@ -44,12 +47,15 @@ export interface ServerFigures {
   readonly connectionsRejected: number;
   readonly inputBytes: number;
   readonly outputBytes: number;
-  /** Name of the storage engine, and whether data outlives the process. */
+  /** The name of the storage engine, and whether it persists data. */
   readonly storageEngine: string;
   readonly storageDurable: boolean;
   /** `always` or `interval`. */
   readonly storageDurability: string;
-  /** Ceiling of a memory engine in bytes, 0 for none, and its policy in Redis' words (`allkeys-lru`). */
+  /**
+   * The memory engine's limit in bytes (0 for none), and its eviction policy as Redis names it
+   * (`allkeys-lru`).
+   */
   readonly storageMemoryBytesMax: number;
   readonly storageEviction: string;
 }
@@ -60,21 +66,21 @@ export interface ServerFacts {
   /** 40 hex digits that differ at each start of the process. */
   readonly runId: string;
   readonly random: Random;
-  /** SHA-256 in 64 hex digits. */
+  /** Returns the SHA-256 digest as 64 hex digits. */
   sha256(bytes: Uint8Array): string;
-  /** That of the password of the configuration, or undefined if it has none. */
+  /** The digest of the configured password, if there is one. */
   readonly passwordDigest: string | undefined;
-  /** The node takes no requests any more, until it is started again. */
+  /** True if the node accepts no more requests until it restarts. */
   readonly isDraining: boolean;
   /** The open connections, oldest first. */
   sessions(): Iterable<Session>;
   readonly settings: readonly Setting[];
   figures(): ServerFigures;
-  /** Sets the counts of `figures` to zero. */
+  /** Resets the counters of `stats`. */
   resetFigures(): void;
   /**
-   * Calls `check` on each tick of the server (5 to 10 ms) until it returns true. `check` is first called
-   * on a later turn, never before `poll` returns.
+   * Calls `check` on each server tick (5 to 10 ms) until it returns true. The first call is in a later
+   * event-loop iteration, never before `poll` returns.
    */
   poll(check: () => boolean): void;
 }

@@ -1,8 +1,8 @@
 /**
- * Session: what is remembered of one client connection between its commands.
+ * The state of one client connection: its name, protocol version, user, transaction and subscriptions.
  *
- * Name, language (RESP2 or RESP3), which user it is, what was said last. The server makes one for each
- * connection and owns the socket; commands read and write the session and ask for a close through `link`.
+ * The server creates a session for each connection and owns the socket. Commands read and modify the session,
+ * and reach the socket through `link`.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -16,29 +16,29 @@ import { QueuedCommands } from './queued-commands.ts';
 import type { Listener } from './subscriber.ts';
 import type { Tracking } from './tracking.ts';
 
-/** What the server does for a session; implemented over its socket. */
+/** The socket operations that the server provides to a session. */
 export interface SessionLink {
   /**
-   * Closes the connection: after the replies due so far were written, or (`at-once`) without them.
-   * May be called more than once.
+   * Closes the connection, after writing the pending replies or (`at-once`) without them. May be called more
+   * than once.
    */
   close(when: 'after-replies' | 'at-once'): void;
   /**
-   * Sends a message out of turn: after the replies that were written, not after those that are due.
-   * @param message encoded; its bytes are shared, and stay as they are
+   * Sends an out-of-band message, after the replies already written and ahead of pending ones.
+   * @param message encoded; the bytes are shared and must not be modified
    */
   push(message: Uint8Array): void;
-  /** Does something when the replies that are due now were written: at once if there are none. */
+  /** Runs a callback once the currently pending replies are written, or immediately if there are none. */
   afterReplies(act: () => void): void;
-  /** Bytes received and not yet executed, and bytes of replies not yet taken by the peer. */
+  /** Bytes received but not yet executed, and reply bytes that the client has not yet read. */
   readonly inputBytesQueued: number;
   readonly outputBytesQueued: number;
   /** Bytes received and sent since the connection was made. */
   readonly inputBytes: number;
   readonly outputBytes: number;
-  /** The node buffers as much as it allows for all its clients: nothing is to be asked of the data now. */
+  /** True while the node's client buffers are at their limit. Data commands must then be rejected. */
   readonly overfull: boolean;
-  /** A command was refused for that. */
+  /** Counts a command that was rejected because of `overfull`. */
   noteRefused(): void;
 }
 
@@ -46,20 +46,20 @@ export interface SessionLink {
 export type ReplyMode = 'on' | 'off' | 'skip-next';
 
 export interface SessionOptions {
-  /** Unique within the node, counting from 1, never used again. */
+  /** Unique within the node: counts from 1 and is never reused. */
   readonly id: number;
-  /** `host:port` of the peer, and of our end. */
+  /** The remote and the local `host:port`. */
   readonly address: ByteString;
   readonly localAddress: ByteString;
   /** Wall time in milliseconds when it was accepted. */
   readonly createdAt: number;
-  /** True where the server asks no password. */
+  /** True if the server requires no password. */
   readonly authenticated: boolean;
-  /** Who it is before it says otherwise; the owner of the node if left out. */
+  /** The user before any AUTH. Defaults to the unrestricted `OWNER`. */
   readonly account?: Account;
 }
 
-/** How many writes are remembered one by one for WAIT before they are summed up. */
+/** The most writes tracked individually for WAIT. Older ones are folded into a minimum. */
 const writesKept = 64;
 
 export class Session {
@@ -69,7 +69,7 @@ export class Session {
   readonly createdAt: number;
   readonly link: SessionLink;
   authenticated: boolean;
-  /** Who it is, and what they may do. */
+  /** The current user and its permissions. */
   account: Account;
   readonly #newcomer: Account;
   protocol: 2 | 3 = 2;
@@ -78,39 +78,42 @@ export class Session {
   libraryVersion: ByteString = '';
   noEvict = false;
   noTouch = false;
-  /** READONLY was sent: a cluster client reads from replicas. Noted only, every node serves reads. */
+  /** Set by READONLY. It has no effect, because every node serves reads. */
   readOnly = false;
   replyMode: ReplyMode = 'on';
   /** Chosen with SELECT. */
   database = 0;
-  /** Shut while the database is being changed. */
+  /** Closed while the database is changing. */
   readonly gate: Gate = new Gate();
   /** Monotonic time in milliseconds of the last command, set by the dispatcher; 0 before the first. */
   lastCommandAt = 0;
-  /** `get`, `client|list`; empty before the first command. */
+  /** For example `get` or `client|list`. Empty before the first command. */
   lastCommand = '';
   commandCount = 0;
-  /** Set by `end` when the socket is gone: replies are dropped and waiting ends. */
+  /** Set by `end` when the socket closes. Replies are then dropped, and blocked commands end. */
   closed = false;
-  /** How its requests are made: the policy override of the connection, if any. */
+  /** The connection's policy override, if any. */
   requestOptions: RequestOptions = REQUEST_DEFAULTS;
-  /** What came since MULTI; undefined while there is no transaction. */
+  /** The commands since MULTI, or undefined outside a transaction. */
   queued: QueuedCommands | undefined = undefined;
-  /** Keys as WATCH saw them, for the next EXEC. */
+  /** The key versions that WATCH recorded for the next EXEC. */
   readonly watched: Map<ByteString, WatchedKey> = new Map();
-  /** Its subscriptions; undefined before the first. */
+  /** The subscriptions, or undefined before the first one. */
   listener: Listener | undefined = undefined;
-  /** How it is told that values it keeps are old; undefined if it is not. */
+  /** The client-side caching state, or undefined if tracking is off. */
   tracking: Tracking | undefined = undefined;
-  /** A command waits, and what came after it with it. */
+  /** True while a command is blocked, which also holds up later commands. */
   blocked = false;
-  /** Ends the wait of that command as if its time were over, or with an error. Left out for WAIT. */
+  /** Ends the blocked command as if it had timed out, or with an error. Undefined for WAIT. */
   unblock: ((isError: boolean) => void) | undefined = undefined;
-  /** Which of its commands may run side by side. */
+  /** Decides which commands may run concurrently. */
   readonly lane: Lane = new Lane();
-  /** More bytes came with the command that is executed: perhaps commands on the same slot, which can be carried out with it. */
+  /**
+   * True if more input follows the current command. It may hold commands on the same slot that can be batched
+   * with it.
+   */
   hasMoreInput = false;
-  /** Commands whose turn has come, and that wait for the rest of the input. */
+  /** Commands that are ready to run, but wait for the rest of the input so that they can be batched. */
   readonly held: Footprint[] = [];
 
   #writes: WriteProgress[] = [];
@@ -128,12 +131,12 @@ export class Session {
     this.link = link;
   }
 
-  /** Who it is, for the audit log. */
+  /** The user and address, for the audit log. */
   get asker(): { readonly user: ByteString; readonly from: string } {
     return { user: this.account.name, from: this.address };
   }
 
-  /** The connection is gone. */
+  /** Releases the session's subscriptions after the connection has closed. */
   end(): void {
     this.closed = true;
     this.#stopListening();
@@ -150,19 +153,19 @@ export class Session {
     this.listener = undefined;
   }
 
-  /** All input that is there was executed. */
+  /** Starts the held commands once all buffered input has been dispatched. */
   inputEnded(): void {
     this.hasMoreInput = false;
     for (let call = this.held.shift(); call !== undefined; call = this.held.shift()) call.start();
   }
 
-  /** Remembers a write for WAIT. */
+  /** Records a write for WAIT. */
   noteWrite(progress: WriteProgress): void {
     if (this.#writesAnswered) {
       this.#writesAnswered = false;
       this.#writesSettledMin = Infinity;
     }
-    // A write holds its row: what it will ever tell is known once it is settled.
+    // A write retains its row in memory, so drop it once it is settled and its count is final.
     for (let first = this.#writes[0]; first?.settled; first = this.#writes[0]) {
       this.#writesSettledMin = Math.min(this.#writesSettledMin, first.acknowledgements);
       this.#writes.shift();
@@ -176,8 +179,8 @@ export class Session {
   }
 
   /**
-   * The least number of acknowledgements (coordinator included) among the writes since the last WAIT
-   * that was answered, or undefined if there was no write yet.
+   * Returns the minimum acknowledgement count, including the coordinator, over the writes since the last
+   * completed WAIT. Returns undefined before the first write.
    */
   writeAcknowledgements(): number | undefined {
     let least = this.#writesSettledMin;
@@ -185,18 +188,20 @@ export class Session {
     return least === Infinity ? undefined : least;
   }
 
-  /** Whether every remembered write has heard from all replicas it will ever hear from. */
+  /** Returns true if no recorded write can receive more acknowledgements. */
   writesSettled(): boolean {
     return this.#writes.every((progress) => progress.settled);
   }
 
-  /** A WAIT was answered: the next write starts a new count. */
+  /** Marks a WAIT as completed, so that the next write starts a new count. */
   writesAnswered(): void {
     this.#foldWrites(0);
     this.#writesAnswered = true;
   }
 
-  /** Sums up the writes that are settled, and the oldest ones beyond `keep` as they stand now. */
+  /**
+   * Folds the settled writes, and the oldest ones beyond `keep`, into the minimum at their current counts.
+   */
   #foldWrites(keep: number): void {
     const kept: WriteProgress[] = [];
     const surplus = this.#writes.length - keep;
@@ -207,7 +212,7 @@ export class Session {
     this.#writes = kept;
   }
 
-  /** Back to the state of a new connection, as RESET does. */
+  /** Restores the state of a new connection, for RESET. */
   reset(authenticated: boolean): void {
     this.authenticated = authenticated;
     this.account = this.#newcomer;
@@ -228,7 +233,7 @@ export class Session {
     this.queued = new QueuedCommands();
   }
 
-  /** Nothing is queued any more, nor watched. */
+  /** Discards the queued commands and the watched keys. */
   endTransaction(): void {
     this.queued = undefined;
     this.watched.clear();

@@ -1,11 +1,13 @@
 /**
- * Reads several keys of one slot as of one moment.
+ * Reads a consistent snapshot of several keys in one slot.
  *
- * The command normally runs as a program at the slot's coordinator, in the same queue as the transactions that change its keys. With
- * R=1 a replica answers from its own rows instead: it stores a transaction in one batch, so it holds all of it or none.
+ * The command normally runs as a transaction at the slot's coordinator, in the same queue as the transactions
+ * that change its keys. With R=1 a replica answers from its own rows instead: it stores a transaction in one
+ * write batch, so it holds all of it or none.
  *
- * Where the program cannot run or fails, the keys are read one by one, so the command is as available as GET. For linearizable keys
- * that result counts only if their versions were the same before and after: a double collect (Afek et al. 1993).
+ * If the transaction cannot run or fails, the keys are read one by one, so the command is as available as
+ * GET. For linearizable keys that result counts only if their versions were the same before and after: a
+ * double collect (Afek et al. 1993).
  */
 
 import { type ByteString, equalBytes } from '../../base/bytes.ts';
@@ -16,7 +18,7 @@ import type { Call, Handler } from './command.ts';
 import { GROUP_KEYS_MAX, isLed, isOneGroup, policyOf } from './key-groups.ts';
 import { gather, performWith, silent } from './node-requests.ts';
 
-/** Double collects before the command gives up. */
+/** The most double collects before the command fails. */
 const attemptsMax = 4;
 const errorChanging = new CodedError(
   'overloaded',
@@ -34,7 +36,8 @@ export function readSnapshot(call: Call, byKey: Handler): void {
   else if (keys.length > GROUP_KEYS_MAX || !isOneGroup(call) || !node.takesPrograms(call.key))
     readValidated(call, byKey);
   else {
-    // A program does not report when values expire, and a client that caches them must be notified of that.
+    // A transaction does not report expiry times, and a client that caches the values must be notified when
+    // they expire.
     if (call.session.tracking !== undefined) for (const key of keys) node.read(key, silent(call), () => {});
     sendProgram([call], (error, replies) => {
       // A coordinator of an earlier release answers UNKNOWN to a read of which only some keys failed.
@@ -64,7 +67,7 @@ export function isReadHere(call: Call, keys: readonly ByteString[]): boolean {
   });
 }
 
-/** A program keeps no statistics. The replies of MGET and EXISTS show how many keys were found. */
+/** Updates the keyspace statistics, which a transaction does not keep, from the reply of MGET or EXISTS. */
 function countLookups({ command, context: { statistics }, keys }: Call, reply: RespValue): void {
   let hits: number;
   if (command.fullName === 'mget' && Array.isArray(reply))
@@ -75,7 +78,7 @@ function countLookups({ command, context: { statistics }, keys }: Call, reply: R
   statistics.keyspaceMisses += keys.length - hits;
 }
 
-/** Reads key by key, and repeats that until no linearizable key changed meanwhile. */
+/** Reads key by key, and retries until no linearizable key changed during the read. */
 function readValidated(call: Call, byKey: Handler): void {
   const led = [...new Set(call.keys)].filter((key) => isLed(call, key));
   if (led.length < 2) {

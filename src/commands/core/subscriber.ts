@@ -1,6 +1,4 @@
-/**
- * Listener: the subscriptions of one connection, and how messages are written to it.
- */
+/** The pub/sub subscriptions of one connection, and the delivery of messages to it. */
 
 import { type ByteString, ByteWriter, byteString, bytesOf } from '../../base/bytes.ts';
 import {
@@ -17,10 +15,10 @@ import { PushReply } from '../../resp/value.ts';
 import type { Account } from '../../users/account.ts';
 import { MessageOrder } from './message-order.ts';
 
-/** What a message is called, by the kind of the subscription. */
+/** The message type, by subscription kind. */
 const messageWords: readonly string[] = ['message', 'pmessage', 'smessage'];
 
-/** What it needs of its session. */
+/** The part of `Session` that delivery needs. */
 export interface ListenerOutput {
   readonly protocol: 2 | 3;
   readonly account: Account;
@@ -30,7 +28,7 @@ export interface ListenerOutput {
 export class Listener implements Subscriber {
   readonly #pubsub: PubSubApi;
   readonly #session: ListenerOutput;
-  /** By kind. */
+  /** The subscribed channels and patterns, by kind. */
   readonly names: readonly Set<ByteString>[] = [new Set(), new Set(), new Set()];
   readonly order: MessageOrder;
 
@@ -40,12 +38,12 @@ export class Listener implements Subscriber {
     this.order = new MessageOrder((bytes) => session.link.push(bytes));
   }
 
-  /** Subscriptions of all kinds. */
+  /** The number of subscriptions of all kinds. */
   get size(): number {
     return this.names.reduce((sum, { size }) => sum + size, 0);
   }
 
-  /** What replies tell of a kind: channels and patterns are counted together. */
+  /** Returns the subscription count that replies report. Channels and patterns are counted together. */
   countOf(kind: TopicKind): number {
     if (kind === TOPIC_SHARD) return this.names[TOPIC_SHARD]!.size;
     return this.names[TOPIC_CHANNEL]!.size + this.names[TOPIC_PATTERN]!.size;
@@ -74,7 +72,10 @@ export class Listener implements Subscriber {
 
 const eventOfKey = /^__key(space|event)@\d+__:/;
 
-/** Events of keys are for whoever may do something with the key; it stands in the channel, or is the message. */
+/**
+ * Returns true if the user may receive a message. A keyspace event requires access to its key, which is in
+ * the channel name or the payload.
+ */
 export function mayHear({ rights }: Account, { channel, payload }: Message): boolean {
   if (rights === undefined) return true;
   const [head, kind] = eventOfKey.exec(channel) ?? [];
@@ -87,7 +88,9 @@ function pushOf({ kind, name, channel, payload }: Message): PushReply {
   return new PushReply([messageWords[kind]!, ...names, payload]);
 }
 
-/** The bytes of a message, of its own memory: they are sent to many, and may wait for some. */
+/**
+ * Encodes a message into a new buffer, because the bytes are shared by many connections and may stay queued.
+ */
 function encode(message: Message, protocol: 2 | 3): Uint8Array {
   const { name, channel, payload } = message;
   const writer = new ByteWriter(name.length + channel.length + payload.length + 80);

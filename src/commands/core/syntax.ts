@@ -1,14 +1,14 @@
 /**
- * Syntax: the arguments of a command in one line, as documentation writes them, read into the tree that
- * COMMAND DOCS answers and redis-cli makes its hints from.
+ * Parses a one-line description of a command's arguments into the tree that COMMAND DOCS returns and
+ * redis-cli uses for hints.
  *
  * ```
  * key value [condition=NX|XX] [GET] [expiration=EX seconds|PX milliseconds|KEEPTTL]
  * ```
  *
- * Small letters name an argument, capitals are words of the command as they are typed. `[…]` may be left
- * out, `a|b` is one of them, `(…)` groups, `…...` may be repeated, `name=` names a group or its only argument, `name:type`
- * gives a type other than the usual one of that name (`usualTypes`) or `string`.
+ * Lower case names an argument, and upper case is a literal token. `[…]` is optional, `a|b` is a choice,
+ * `(…)` groups, and `…...` repeats. `name=` names a group or its only argument. `name:type` overrides the
+ * default type, which comes from `defaultTypes` or is `string`.
  */
 
 import { assert } from '../../base/assert.ts';
@@ -55,7 +55,7 @@ const usualTypes: ReadonlyMap<string, string> = new Map([
 
 const tokenPattern = /\.\.\.|[[\]()|=]|[^\s[\]()|=.]+(?:\.(?!\.\.)[^\s[\]()|=.]+)*/g;
 
-/** Reads a line of syntax. An error in it is a bug of the table. */
+/** Parses a syntax line. A syntax error is a bug in the command metadata. */
 export function parseSyntax(syntax: string): readonly Argument[] {
   const words = syntax.match(tokenPattern) ?? [];
   const reader = new SyntaxReader(words);
@@ -108,7 +108,10 @@ class SyntaxReader {
     return { ...plain(word.toLowerCase(), word), type: 'pure-token' };
   }
 
-  /** After `[` or `(`. A word before the first of several words, or of a named block, is the group's. */
+  /**
+   * Parses a group after `[` or `(`. A leading token belongs to the group if another token follows it, or an
+   * optional part in a named group.
+   */
   #group(optional: boolean): Argument {
     let name: string | undefined;
     let token: string | undefined;
@@ -160,7 +163,9 @@ function block(name: string, parts: readonly Argument[]): Argument {
   return { name, type: 'block', token: undefined, optional: false, multiple: false, arguments: parts };
 }
 
-/** A line of syntax without what only the table needs: names of groups, types, parentheses that only hold a name. */
+/**
+ * Formats a syntax line for documentation, without group names, types and parentheses that only carry a name.
+ */
 export function syntaxForPeople(syntax: string): string {
   return syntax
     .replace(/([[(])[a-z_-]+=/g, '$1')

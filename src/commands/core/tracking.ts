@@ -1,7 +1,9 @@
 /**
- * Tracking of one connection: which of the keys it reads it is told of when they change, and how.
+ * Client-side caching for one connection: tracks the keys that it reads, and sends invalidations when they
+ * change.
  *
- * The commands that turn it on and off are in `src/commands/connection/client-tracking.ts`, the table of keys in the node (`src/node/tracking/`).
+ * CLIENT TRACKING is in `src/commands/connection/client-tracking.ts`, and the node's table of tracked keys in
+ * `src/node/tracking/`.
  */
 
 import { type ByteString, ByteWriter, bytesOf, equalBytes } from '../../base/bytes.ts';
@@ -16,10 +18,10 @@ import { OwnWrites, type TrackedCall } from './own-writes.ts';
 import type { QueuedCommands } from './queued-commands.ts';
 import { RecentReads } from './recent-reads.ts';
 
-/** What a RESP2 client subscribes to, to be told for another. */
+/** The channel on which a RESP2 client receives redirected invalidations. */
 const channel = bytesOf('__redis__:invalidate');
 
-/** What it needs of its connection, and of another that is told instead: a `Session` has it. */
+/** The part of `Session` that tracking needs, for the tracked connection and for its redirect target. */
 export interface TrackedSession {
   readonly id: number;
   readonly closed: boolean;
@@ -32,7 +34,7 @@ export interface TrackedSession {
 }
 
 export interface TrackingOptions {
-  /** The connection that is told instead of this one. */
+  /** The connection that receives the invalidations instead of this one. */
   readonly redirect: TrackedSession | undefined;
   readonly isBroadcast: boolean;
   readonly isOptIn: boolean;
@@ -42,15 +44,15 @@ export interface TrackingOptions {
 
 export class Tracking implements CachingClient {
   options: TrackingOptions;
-  /** What it is told of whether it read it or not. */
+  /** The BCAST prefixes. Matching keys are invalidated whether or not the client read them. */
   readonly prefixes: Set<ByteString> = new Set();
-  /** CLIENT CACHING was said: the next command is treated otherwise than all. */
+  /** Set by CLIENT CACHING: inverts the OPTIN or OPTOUT default for the next command. */
   isExcepted = false;
-  /** The connection that is told instead is gone. */
+  /** True if the redirect target has disconnected. */
   isRedirectBroken = false;
   readonly #node: NodeApi;
   readonly #session: TrackedSession;
-  /** With NOLOOP: what it knows since it wrote it itself. */
+  /** The connection's own writes, for NOLOOP. */
   readonly #own: OwnWrites = new OwnWrites();
   readonly #recent: RecentReads = new RecentReads();
 
@@ -64,12 +66,12 @@ export class Tracking implements CachingClient {
     this.#node.tracking.end(this);
   }
 
-  // What it reads.
+  // Tracking reads.
 
-  /** A command begins. What it reads is remembered before that is asked for. */
+  /** Tracks the keys of a starting command, before they are read. */
   begins(call: TrackedCall): void {
     const { fullName, spec } = call.command;
-    // These say how the next is treated, or belong to it.
+    // These commands must not consume the CLIENT CACHING flag.
     if (fullName.startsWith('client|') || fullName === 'multi') return;
     const { isOptIn } = this.options;
     const isTracked = this.isExcepted === isOptIn;
@@ -96,8 +98,8 @@ export class Tracking implements CachingClient {
   }
 
   /**
-   * Keys that a program reads, where they are. It does not tell when their values expire, so they are read once more, for
-   * that alone.
+   * Tracks the keys that a transaction or script reads at the coordinator. It does not report their expiry
+   * times, so each key is read once more to learn them.
    */
   #ofProgram(keys: readonly ByteString[], options: RequestOptions): void {
     const node = this.#node;
@@ -109,12 +111,12 @@ export class Tracking implements CachingClient {
     }
   }
 
-  /** A command was answered. */
+  /** Records a completed command for NOLOOP. */
   ended(call: TrackedCall, reply: RespValue | undefined): void {
     if (this.options.isNoLoop && call.mode !== 'read') this.#own.note(call, reply);
   }
 
-  // What it is told.
+  // Sending invalidations.
 
   invalidate(key: ByteString | undefined): void {
     this.#session.link.afterReplies(() => {
@@ -132,7 +134,7 @@ export class Tracking implements CachingClient {
     this.#tell(undefined);
   }
 
-  /** It is not told of what it wrote itself: of a change after which there is another value, it is. */
+  /** Invalidates a key unless it still holds the value that this connection wrote. */
   #unlessOwn(key: ByteString, own: Uint8Array | null): void {
     const node = this.#node;
     node.tracking.track(this, key);
@@ -147,7 +149,10 @@ export class Tracking implements CachingClient {
     });
   }
 
-  /** @param changed undefined for all keys */
+  /**
+   * Sends an invalidation.
+   * @param changed undefined for all keys
+   */
   #tell(changed: readonly ByteString[] | undefined): void {
     const { redirect } = this.options;
     const target = redirect ?? this.#session;
@@ -160,7 +165,7 @@ export class Tracking implements CachingClient {
     if (shown?.length === 0) return;
     const keys = shown?.map(bytesOf) ?? null;
     if (target.protocol === 3) send(target, ['invalidate', keys]);
-    // Only who listens takes what it is sent for a message.
+    // A RESP2 client can interpret a push only while it is subscribed.
     else if (redirect !== undefined && (target.listener?.size ?? 0) > 0)
       send(target, ['message', channel, keys]);
   }

@@ -1,6 +1,4 @@
-/**
- * Kinds: the names that Redis has for what a row holds.
- */
+/** The Redis type name of each row kind. */
 
 import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
 import { KIND_STRING } from '../../rows/row.ts';
@@ -14,7 +12,7 @@ const names: ReadonlyMap<number, string> = new Map([
   [KIND_STREAM, 'stream'],
 ]);
 
-/** As TYPE answers. A kind that a newer node wrote is `unknown`. */
+/** Returns the name that TYPE reports. A kind written by a newer release is `unknown`. */
 export function kindName(kind: number): string {
   return names.get(kind) ?? 'unknown';
 }

@@ -1,6 +1,4 @@
-/**
- * Places in sorted sets: GEOADD and what finds them. The score of a member is its place, see `geohash.ts`.
- */
+/** Geospatial commands. An index is a sorted set whose scores encode positions; see `geohash.ts`. */
 
 import { byteString, bytesOf } from '../../base/bytes.ts';
 import { DoubleReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
@@ -44,7 +42,7 @@ function distanceReply(distance: number): RespValue {
   return bytesOf(distance.toFixed(4));
 }
 
-/** In RESP2 with 17 places behind the point, as Redis prints them. */
+/** Returns a position as a reply. RESP2 uses 17 decimal places, as Redis does. */
 function positionReply({ session }: Call, { longitude, latitude }: Position): RespValue {
   return [longitude, latitude].map((degrees) =>
     session.protocol === 3 ? new DoubleReply(degrees) : bytesOf(degrees.toFixed(17).replace(/\.?0+$/, '')),
@@ -60,7 +58,7 @@ function geodist({ args }: Call, set: Collection): RespValue {
   return distanceReply(distanceBetween(positionOfScore(a), positionOfScore(b)) / unit);
 }
 
-/** ZADD may have given any score, and an integer of a reply has 64 bits. */
+/** ZADD may have set any score, but an integer reply must fit in 64 bits. */
 function hashReply(score: number): RespValue {
   return Math.abs(score) < 2 ** 63 ? BigInt(Math.trunc(score)) : -(2n ** 63n);
 }
@@ -95,7 +93,7 @@ function stored(form: SearchForm): Handler {
   });
 }
 
-/** GEORADIUS writes only where it was told a second key. */
+/** Returns the handler of GEORADIUS or GEORADIUSBYMEMBER, which write only if given a destination key. */
 function foundOrStored(from: 'place' | 'member'): Handler {
   const [find, store] = [found({ from, stores: 'word' }), stored({ from, stores: 'word' })];
   return (call) => (call.keys.length > 1 ? store(call) : find(call));

@@ -1,6 +1,6 @@
 /**
- * Places on the earth as scores: longitude and latitude in 26 bits each, in turns, as Redis keeps them (a geohash of 52 bits). So a score
- * stands for a small rectangle, and what is told of it is its middle.
+ * Encodes positions as sorted-set scores, as Redis does: a 52-bit geohash that interleaves 26 bits each of
+ * longitude and latitude. A score identifies a small cell, and decodes to the cell's centre.
  */
 
 export interface Position {
@@ -9,22 +9,25 @@ export interface Position {
 }
 
 export const LONGITUDE_MAX = 180;
-/** Of the Mercator projection. */
+/** The limit of the Mercator projection. */
 export const LATITUDE_MAX = 85.05112878;
 
 const steps = 2 ** 26;
-/** The greatest that a number can be with 27 bits of each. */
+/** The largest score with 27 bits per coordinate. */
 const scoreMax = 2 ** 54 - 2;
 /** Metres. */
 const earthRadius = 6372797.560856;
 const alphabet = '0123456789bcdefghjkmnpqrstuvwxyz';
 
-/** The eastern and the northern edge are one step further than 26 bits reach, as in Redis. */
+/**
+ * Quantizes a coordinate. As in Redis, the eastern and northern edges map to one step beyond the 26-bit
+ * range.
+ */
 function stepOf(degrees: number, max: number): number {
   return Math.floor(((degrees + max) / (2 * max)) * steps);
 }
 
-/** The steps of the latitude lie in the even bits. */
+/** Interleaves the coordinates, with the latitude in the even bits. */
 function interleaved(across: number, up: number): number {
   let hash = 0;
   for (let bit = 26; bit >= 0; bit--) hash = hash * 4 + ((across >> bit) & 1) * 2 + ((up >> bit) & 1);
@@ -45,7 +48,7 @@ function middle(step: number, max: number): number {
   return Math.min(Math.max((low + high) / 2, -max), max);
 }
 
-/** Any score is a place: one that is none lies at the edge. */
+/** Decodes a score. An out-of-range score is clamped to the edge. */
 export function positionOfScore(score: number): Position {
   let left = Math.min(Math.max(Math.trunc(score), 0), scoreMax);
   let across = 0;
@@ -59,7 +62,9 @@ export function positionOfScore(score: number): Position {
   return { longitude: middle(across, LONGITUDE_MAX), latitude: middle(up, LATITUDE_MAX) };
 }
 
-/** As other programs write it, 11 letters: these reach from pole to pole, and 52 bits fill only ten. */
+/**
+ * Returns the standard 11-character geohash. Its latitudes span ±90°, and 52 bits fill only ten characters.
+ */
 export function geohashOfScore(score: number): string {
   const hash = hashOf(positionOfScore(score), 90);
   let text = '';
@@ -72,12 +77,12 @@ function radians(degrees: number): number {
   return degrees * (Math.PI / 180);
 }
 
-/** Metres along a meridian. */
+/** Returns the distance along a meridian, in metres. */
 export function distanceNorth(a: number, b: number): number {
   return earthRadius * Math.abs(radians(b) - radians(a));
 }
 
-/** Metres between two places on a sphere, by the haversine formula. */
+/** Returns the great-circle distance in metres, by the haversine formula. */
 export function distanceBetween(a: Position, b: Position): number {
   const across = Math.sin((radians(b.longitude) - radians(a.longitude)) / 2);
   if (across === 0) return distanceNorth(a.latitude, b.latitude);
@@ -86,15 +91,16 @@ export function distanceBetween(a: Position, b: Position): number {
   return 2 * earthRadius * Math.asin(Math.sqrt(up * up + Math.cos(from) * Math.cos(to) * across * across));
 }
 
-/** Scores from one to another, the end left out; without one all from there on. */
+/** A half-open range of scores, unbounded if `to` is omitted. */
 export type ScoreSpan = readonly [from: number, to?: number];
 
-/** An area is covered by at most so many squares each way. */
+/** The most cells along each axis that cover a search area. */
 const squaresMax = 4;
 
 /**
- * Spans of scores, in order, among which are all places up to so many metres east or west, and north or south, of one. Places whose steps
- * begin with the same bits lie in one square, and have scores that stand together.
+ * Returns sorted score ranges that cover all positions within `across` metres east or west and `up` metres
+ * north or south of a position. Positions with a common geohash prefix form one cell, and have contiguous
+ * scores.
  */
 export function scoresAround({ longitude, latitude }: Position, across: number, up: number): ScoreSpan[] {
   const height = up / earthRadius / radians(1);
@@ -102,11 +108,11 @@ export function scoresAround({ longitude, latitude }: Position, across: number, 
     Math.max(latitude - height, -LATITUDE_MAX),
     Math.min(latitude + height, LATITUDE_MAX),
   ];
-  // A metre is most degrees wide where the pole is nearest.
+  // A metre spans the most degrees of longitude at the latitude nearest the pole.
   const sine =
     Math.sin(Math.min(across / earthRadius, Math.PI) / 2) / Math.cos(radians(Math.max(-south, north)));
   const width = (2 * Math.asin(Math.min(sine, 1))) / radians(1);
-  // One step more each way, for what is rounded.
+  // Add one step in each direction for rounding errors.
   let [left, right] = [
     stepOf(longitude - width, LONGITUDE_MAX) - 1,
     stepOf(longitude + width, LONGITUDE_MAX) + 1,
@@ -119,10 +125,10 @@ export function scoresAround({ longitude, latitude }: Position, across: number, 
   for (; right - left >= squaresMax || high - low >= squaresMax; side *= 2)
     [left, right, low, high] = [left >> 1, right >> 1, low >> 1, high >> 1];
   const firsts: Set<number> = new Set();
-  // Beyond 180° it goes on from the other side.
+  // Longitudes wrap around at 180°.
   for (let x = left; x <= right; x++)
     for (let y = low; y <= high; y++) firsts.add(interleaved((x * side) & (steps - 1), y * side));
   const squares = [...firsts].sort((a, b) => a - b).map((first): ScoreSpan => [first, first + side * side]);
-  // What lies on an edge, or is no place, is in no square.
+  // Positions on the edge and out-of-range scores belong to no cell.
   return [[-Infinity, 0], ...squares, [steps * steps]];
 }

@@ -1,6 +1,4 @@
-/**
- * Commands of places in sorted sets, as data; see `src/commands/core/command.ts` for what each field means.
- */
+/** Metadata of the geospatial commands. The fields are described in `src/commands/core/command.ts`. */
 
 import type { CommandSpec, KeySpec } from '../core/command.ts';
 
@@ -8,7 +6,7 @@ const inOneSlot = 'The keys must lie in one slot: give them a common `{tag}`.';
 const order =
   'Without `ASC` or `DESC` members come in the order of their scores, and `ANY` takes the first of them that lie in the area.';
 
-/** Another key may be named, from this argument on. */
+/** Returns the key spec of a command with an optional STORE or STOREDIST key at or after argument `from`. */
 function storesAfter(from: number): KeySpec {
   const after = { words: ['STORE', 'STOREDIST'], from };
   return { first: 1, last: 1, step: 1, after, flags: 'RO access; OW update; OW update' };

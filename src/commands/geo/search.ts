@@ -1,5 +1,6 @@
 /**
- * What GEOSEARCH, GEORADIUS and their like ask for, and what they find. Only members near the area are looked at, by their scores.
+ * Parses and executes GEOSEARCH, GEORADIUS and their variants. A search scans only the score ranges that
+ * cover its area.
  */
 
 import { byteString } from '../../base/bytes.ts';
@@ -37,17 +38,17 @@ const metres: ReadonlyMap<string, number> = new Map([
   ['MI', 1609.34],
 ]);
 
-/** Which of the commands it is. */
+/** The syntax variant of a search command. */
 export interface SearchForm {
-  /** Where the middle stands: at once, or behind the words of GEOSEARCH. */
+  /** How the centre is given: by positional arguments, or by the keywords of GEOSEARCH. */
   readonly from: 'place' | 'member' | 'words';
-  /** `word`: STORE and STOREDIST name a key. `always`: the first key is that of the result. */
+  /** `word`: STORE and STOREDIST name the destination. `always`: the first key is the destination. */
   readonly stores: 'never' | 'word' | 'always';
 }
 
 export interface Found extends Scored {
   readonly position: Position;
-  /** In the unit that was asked for. */
+  /** In the requested unit. */
   readonly distance: number;
 }
 
@@ -55,15 +56,15 @@ export interface Search {
   readonly withDistance: boolean;
   readonly withHash: boolean;
   readonly withPosition: boolean;
-  /** Distances become the scores of what is stored. */
+  /** True if the distances are stored as scores. */
   readonly storesDistance: boolean;
   readonly run: () => readonly Found[];
 }
 
-/** Metres to a place, or undefined if it lies outside. */
+/** Returns the distance to a position in metres, or undefined if it is outside the search area. */
 type Reach = (center: Position, place: Position) => number | undefined;
 
-/** Metres in a unit. */
+/** Parses a unit, and returns its length in metres. */
 export function unitOf(bytes: Uint8Array): number {
   return metres.get(byteString(bytes).toUpperCase()) ?? refuse(errorUnit);
 }
@@ -80,7 +81,7 @@ export function positionOf(longitudeBytes: Uint8Array, latitudeBytes: Uint8Array
   return refuse(errorReply(`ERR invalid longitude,latitude pair ${pair.join(',')}`));
 }
 
-/** Reads the arguments of a search one after the other. */
+/** Parses the arguments of a search. */
 class SearchReader {
   readonly #call: Call;
   readonly #set: Collection;
@@ -90,12 +91,12 @@ class SearchReader {
   #from: 'member' | 'place' | undefined;
   #by: 'radius' | 'box' | undefined;
   #reach: Reach = () => undefined;
-  /** Metres from the middle that nothing is beyond: east or west, and north or south. */
+  /** The half-width and half-height of the bounding box, in metres. */
   #extent: readonly [across: number, up: number] = [0, 0];
   #unit = 1;
   #order = 0;
   #count = 0;
-  /** Options without a value that were given. */
+  /** The given options that take no value. */
   readonly #words: Set<string> = new Set();
   #stores = false;
 
@@ -119,7 +120,7 @@ class SearchReader {
       this.#radius(radius, unit);
     } else if (from === 'member') {
       const [member, radius, unit] = this.#take(3) as [Uint8Array, Uint8Array, Uint8Array];
-      // Without a set nobody looks at them, as in Redis.
+      // As in Redis, these arguments are not validated for a missing key.
       if (this.#set.kind !== 0) {
         this.#center = this.#memberPosition(member);
         this.#radius(radius, unit);
@@ -141,7 +142,7 @@ class SearchReader {
     return this.#call.args.slice(this.#at - count, this.#at);
   }
 
-  /** Goes past a word, if it is the next one and as many values follow. */
+  /** Consumes a keyword if it is next and at least `values` arguments follow it. */
   #word(word: string, values = 0): boolean {
     const { args } = this.#call;
     if (this.#at + values >= args.length || !isWord(args[this.#at]!, word)) return false;
@@ -176,7 +177,7 @@ class SearchReader {
     return true;
   }
 
-  /** The words of GEOSEARCH. */
+  /** Parses one FROM… or BY… clause of GEOSEARCH. */
   #area(): boolean {
     if (this.#form.from !== 'words') return false;
     if (this.#from !== 'place' && this.#word('FROMMEMBER', 1)) {
@@ -257,7 +258,7 @@ class SearchReader {
       const one = this.#look(center, scored);
       if (one !== undefined) found.push(one);
     }
-    // Of a number of them the nearest are meant.
+    // COUNT without ANY or an order returns the nearest matches.
     const order = this.#order === 0 && most < Infinity && !isAny ? 1 : this.#order;
     if (order !== 0) found.sort((a, b) => order * (a.distance - b.distance));
     return found.slice(0, most);
@@ -277,7 +278,10 @@ class SearchReader {
   }
 }
 
-/** @throws CommandError */
+/**
+ * Parses a search.
+ * @throws CommandError
+ */
 export function searchOf(call: Call, set: Collection, form: SearchForm): Search {
   return new SearchReader(call, set, form).read();
 }

@@ -1,7 +1,7 @@
 /**
- * Hashes: a field is the name of a value. The order in which fields are told is that of their bytes.
+ * Hash commands. Each field is a named value of the collection, and fields are returned in byte order.
  *
- * Checks stand in the order that Redis has them in: a wrong argument is told before a key of another type.
+ * Checks run in the same order as in Redis: an invalid argument is reported before a wrong type.
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
@@ -32,7 +32,7 @@ const errorFloat = errorReply('ERR value is not a valid float');
 const errorInfinite = errorReply('ERR value is NaN or Infinity');
 const errorOverflow = errorReply('ERR increment or decrement would overflow');
 const errorFloatOverflow = errorReply('ERR increment would produce NaN or Infinity');
-/** A field may be named again and again: without a limit the reply of a small hash could fill the memory. */
+/** HMGET may repeat a field, so without a limit the reply for a small hash could exhaust memory. */
 const valuesBytesMax = 32 * 1024 * 1024;
 const errorTooMuch = errorReply(
   `ERR the answer would be more than ${valuesBytesMax} bytes; ask for less at a time`,
@@ -42,7 +42,7 @@ function arityError(name: string): never {
   return refuse(errorReply(`ERR wrong number of arguments for '${name}' command`));
 }
 
-/** Sets pairs that begin at an argument. @returns how many fields are new */
+/** Sets the field-value pairs that start at argument `from`, and returns the number of new fields. */
 function setPairs({ args, command }: Call, hash: Collection, from: number): number {
   if ((args.length - from) % 2 !== 0) arityError(command.fullName);
   expectWritable(hash, KIND_HASH);
@@ -58,7 +58,7 @@ function hsetnx(call: Call, hash: Collection): RespValue {
   return 1;
 }
 
-/** What becomes of a field keeps its time of expiry. */
+/** The field keeps its expiry time. */
 function hincrby({ args }: Call, hash: Collection): RespValue {
   const by = BigInt(integerOf(args[3]!));
   expectWritable(hash, KIND_HASH);
@@ -102,7 +102,7 @@ function pairsOf(hash: Collection, fields: readonly ByteString[]): [RespValue, R
   return fields.map((field) => [bytesOf(field), hash.get(field)!.value]);
 }
 
-/** With `count` below 0 a field may come again. With values the pairs are flat in RESP2. */
+/** A negative count allows duplicates. With WITHVALUES, RESP2 flattens the pairs. */
 function hrandfield(call: Call, hash: Collection): RespValue {
   const { args, session } = call;
   const count = pairCountOf(args, 'WITHVALUES');

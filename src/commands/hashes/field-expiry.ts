@@ -1,7 +1,7 @@
 /**
- * Times of expiry of single fields of a hash (Redis 7.4). A field whose time has come is not there any more; that is told by the clock of
- * whoever answers. To give a field another time is to write it again, with its origin: so it does not win over a value that is written
- * elsewhere meanwhile.
+ * Expiry of individual hash fields (Redis 7.4). The clock of the answering node decides whether a field has
+ * expired. Changing an expiry time rewrites the field with its original `origin`, so that it does not win
+ * over a concurrent write of a new value.
  */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
@@ -26,15 +26,16 @@ const errorCountAsked = errorReply('ERR Number of fields must be a positive inte
 const errorOtherCount = errorReply('ERR The `numfields` parameter must match the number of arguments');
 const errorNegative = errorReply('ERR invalid expire time, must be >= 0');
 
-/** The latest time that Redis takes for a field, milliseconds since 1970: in the year 4199. */
+/** The latest field expiry that Redis accepts, in Unix milliseconds (the year 4199). */
 const expireAtMax = 2 ** 46 - 1;
 
 const noField = -2;
 const noExpiry = -1;
 
 /**
- * `FIELDS numfields field …`, which begins at an argument and ends the command.
- * @param error for a number that is none, or too low: commands that set a time have other words for it
+ * Parses `FIELDS numfields field …`, from argument `at` to the end.
+ * @param error the error for an invalid or non-positive count; commands that set an expiry word it
+ *   differently
  */
 function fieldsOf(args: readonly Uint8Array[], at: number, error = errorCountAsked): ByteString[] {
   if (args[at] === undefined || !isWord(args[at], 'FIELDS')) refuse(errorNoFields);
@@ -48,12 +49,15 @@ function fieldsOf(args: readonly Uint8Array[], at: number, error = errorCountAsk
 function isMet(condition: string, before: number, next: number): boolean {
   if (condition === 'NX') return before === 0;
   if (condition === 'XX') return before !== 0;
-  // A field that lasts has the latest time of all.
+  // No expiry counts as later than any time.
   if (condition === 'GT') return before !== 0 && next > before;
   return condition !== 'LT' || before === 0 || next < before;
 }
 
-/** Answers for each field 1, 0 where the condition is not met, 2 where the time is past and the field gone. */
+/**
+ * Replies for each field with 1 if the expiry was set, 0 if the condition failed, 2 if a past time deleted
+ * the field, or -2 if it is missing.
+ */
 function hexpire({ args, command, data }: Call, hash: Collection, unit: ExpireUnit): RespValue {
   if (integerOf(args[2]!) < 0) refuse(errorNegative);
   const wall = data.wall();
@@ -83,7 +87,10 @@ function hpersist({ args }: Call, hash: Collection): RespValue {
   });
 }
 
-/** @param render what is told of a time of expiry */
+/**
+ * Returns the handler of a command that reads expiry times.
+ * @param render converts an expiry time to its reply
+ */
 function expiries(render: (at: number, wall: number) => number) {
   return reading(KIND_HASH, ({ args, data }, hash) =>
     fieldsOf(args, 2).map((field) => {

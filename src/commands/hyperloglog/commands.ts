@@ -1,6 +1,6 @@
 /**
- * PFADD, PFCOUNT and PFMERGE. To add is to merge: the node that is asked puts the elements into a value of their own, and where the key is
- * coordinated the registers of that are merged into what is there. Under a policy with siblings all of them are read as one.
+ * PFADD, PFCOUNT and PFMERGE. PFADD is a merge: the receiving node builds a sketch of the elements, and the
+ * key's coordinator merges it into the stored one. Siblings are merged on read.
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
@@ -28,10 +28,10 @@ import {
 const notOne = 'WRONGTYPE Key is not a valid HyperLogLog string value.';
 const damaged = 'INVALIDOBJ Corrupted HLL object detected';
 
-/** The program behind PFADD and PFMERGE. */
+/** The name of the transaction function of PFADD and PFMERGE. */
 export const HYPERLOGLOG_PROGRAM = 'hyperloglog';
 
-/** Merges all values of a key into registers. @returns what is wrong with them */
+/** Merges all versions of a key into `registers`. Returns an error message if one is not a valid sketch. */
 function mergeAll(registers: Registers, { versions }: Versions): string | undefined {
   for (const { kind, value } of versions) {
     if (kind !== KIND_STRING) return WRONG_TYPE;
@@ -41,7 +41,10 @@ function mergeAll(registers: Registers, { versions }: Versions): string | undefi
   return undefined;
 }
 
-/** `hyperloglog key value …`: merges values into the key. Replies 0 if that changed nothing, 1 if it did, 2 if the key is new. */
+/**
+ * `hyperloglog key value …`: merges sketches into the key. Replies 0 if nothing changed, 1 if a register
+ * changed, or 2 if the key is new.
+ */
 export const HYPERLOGLOG: Program = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key, ...values]) {
@@ -61,7 +64,7 @@ export const HYPERLOGLOG: Program = {
   },
 };
 
-/** Merges values into the first key. @param then is told whether something changed */
+/** Merges sketches into the first key, and tells `then` whether it changed. */
 function merge(call: Call, values: readonly Uint8Array[], then: (isChanged: boolean) => void): void {
   const { key, data } = call;
   updateKey(call, key, HYPERLOGLOG_PROGRAM, [bytesOf(key), ...values], (error, reply) => {

@@ -1,19 +1,21 @@
 /**
- * HyperLogLog: an estimate of how many different elements were added, from 16,384 registers of 6 bits. The value of a key is the string
- * that Redis has, so each can read what the other wrote:
+ * The HyperLogLog sketch, which estimates cardinality from 16,384 registers of 6 bits. It uses the string
+ * format of Redis, so values are interchangeable:
  *
  * ```
- * "HYLL", form (0 dense, 1 sparse), 3 bytes unused, estimate (u64 from the lowest byte; its highest bit: not known)
- * dense:  registers one after the other, from the lowest bit of the first byte on
+ * "HYLL", encoding (0 dense, 1 sparse), 3 unused bytes, cached estimate (u64 little-endian; top bit set: invalid)
+ * dense:  packed registers, from the least significant bit of the first byte
  * sparse: runs of registers
  *   00llllll            l + 1 registers are 0
  *   01llllll llllllll   the same, for longer runs
  *   1vvvvvll            l + 1 registers are v + 1
  * ```
  *
- * An element's hash (MurmurHash64A) names a register by its 14 lowest bits; the place of the lowest 1 among the others is what the
- * register becomes, if that is greater. So two values merge by the greater of each register, and nothing is lost or counted twice.
- * The estimate: O. Ertl, "New cardinality estimation algorithms for HyperLogLog sketches", 2017.
+ * The low 14 bits of an element's hash (MurmurHash64A) select a register. The register keeps the maximum
+ * position of the lowest set bit among the remaining bits. Sketches merge by register-wise maximum, so a
+ * merge neither loses nor double-counts elements.
+ *
+ * The estimator is from O. Ertl, "New cardinality estimation algorithms for HyperLogLog sketches", 2017.
  */
 
 import { readU32 } from '../../base/bytes.ts';
@@ -24,14 +26,14 @@ const denseBytes = headerBytes + (REGISTER_COUNT * 6) / 8;
 /** A sparse value that would be longer becomes dense. */
 const sparseBytesMax = 3000;
 const sparseRegisterMax = 32;
-/** What a register can be at most: 50 bits of a hash are looked at. */
+/** The largest register value, given the 50 remaining bits of a hash. */
 const registerMax = 51;
 const magic = 0x4859_4c4c;
 
 /** A byte for each register. */
 export type Registers = Uint8Array;
 
-/** Whether a string claims to be a HyperLogLog. Its runs may be damaged all the same. */
+/** Returns true if a string has a valid HyperLogLog header. Its runs may still be corrupt. */
 export function isHyperLogLog(value: Uint8Array): boolean {
   if (value.length < headerBytes || readU32(value, 0) !== magic) return false;
   return value[4] === 1 || (value[4] === 0 && value.length === denseBytes);
@@ -42,8 +44,9 @@ export function isDense(value: Uint8Array): boolean {
 }
 
 /**
- * Raises registers to those of a value.
- * @returns how many were lower; undefined for a damaged value, when some may have been raised
+ * Merges an encoded sketch into `registers`.
+ * @returns the number of raised registers, or undefined if the value is corrupt, in which case some may have
+ *   been raised
  */
 export function mergeInto(registers: Registers, value: Uint8Array): number | undefined {
   if (isDense(value)) return mergeDense(registers, value);
@@ -63,14 +66,14 @@ export function mergeInto(registers: Registers, value: Uint8Array): number | und
   return at === REGISTER_COUNT ? raised : undefined;
 }
 
-/** @returns 1 if the register was lower */
+/** Raises a register to at least `register`. Returns 1 if it changed. */
 function raise(registers: Registers, at: number, register: number): number {
   if (registers[at]! >= register) return 0;
   registers[at] = register;
   return 1;
 }
 
-/** Four registers are three bytes. */
+/** Three bytes hold four registers. */
 function mergeDense(registers: Registers, value: Uint8Array): number {
   let raised = 0;
   for (let at = 0, from = headerBytes; at < REGISTER_COUNT; at += 4, from += 3) {
@@ -84,7 +87,7 @@ function mergeDense(registers: Registers, value: Uint8Array): number {
   return raised;
 }
 
-/** The value with these registers, sparse if that is allowed and short. */
+/** Encodes registers, in the sparse encoding if that is allowed and fits. */
 export function encodedRegisters(registers: Registers, mayBeSparse: boolean): Uint8Array {
   const value = (mayBeSparse ? sparseOf(registers) : undefined) ?? denseOf(registers);
   value.set([0x48, 0x59, 0x4c, 0x4c]);
@@ -104,7 +107,7 @@ function denseOf(registers: Registers): Uint8Array {
   return value;
 }
 
-/** Most registers of a sparse value are 0: they are passed by four at a time. */
+/** Returns the end of a run of zeros. Most registers of a sparse sketch are 0, so it skips four at a time. */
 function endOfZeros(registers: Registers, from: number): number {
   const words = new Uint32Array(registers.buffer, registers.byteOffset, REGISTER_COUNT / 4);
   let at = from;
@@ -112,14 +115,14 @@ function endOfZeros(registers: Registers, from: number): number {
   return at;
 }
 
-/** Up to four equal registers are one run. */
+/** Returns the end of a run of at most four equal registers. */
 function endOfRun(registers: Registers, from: number): number {
   let at = from + 1;
   while (at < from + 4 && at < REGISTER_COUNT && registers[at] === registers[from]) at++;
   return at;
 }
 
-/** Undefined where it would be too long, or a register is too great. */
+/** Returns the sparse encoding, or undefined if it would be too long or a register is too large. */
 function sparseOf(registers: Registers): Uint8Array | undefined {
   const value = new Uint8Array(sparseBytesMax + 2);
   value[4] = 1;
@@ -141,7 +144,7 @@ function sparseOf(registers: Registers): Uint8Array | undefined {
   return value.slice(0, to);
 }
 
-/** The estimate that a value carries, if Redis left one there. */
+/** Returns the estimate that Redis cached in the value, if it is valid. */
 export function knownEstimate(value: Uint8Array): number | bigint | undefined {
   if (value[headerBytes - 1]! >= 0x80) return undefined;
   const estimate = new DataView(value.buffer, value.byteOffset).getBigUint64(8, true);
@@ -157,7 +160,7 @@ export function estimateOf(registers: Registers): number {
   return Math.round((0.5 / Math.LN2) * REGISTER_COUNT * REGISTER_COUNT * (1 / z));
 }
 
-/** What registers that are still 0 tell. */
+/** Ertl's correction for registers that are still 0. */
 function sigma(share: number): number {
   if (share === 1) return Infinity;
   let sum = share;
@@ -168,7 +171,7 @@ function sigma(share: number): number {
   }
 }
 
-/** What registers tell that can grow no more. */
+/** Ertl's correction for saturated registers. */
 function tau(share: number): number {
   if (share === 0 || share === 1) return 0;
   let sum = 1 - share;
@@ -182,11 +185,11 @@ function tau(share: number): number {
 const [factorHigh, factorLow] = [0xc6a4_a793, 0x5bd1_e995];
 const seed = 0xadc8_3b19;
 
-/** The hash under way, in two halves of 32 bits: a number has 53. */
+/** The 64-bit hash state, in two halves because a number holds only 53 bits. */
 let high = 0;
 let low = 0;
 
-/** Multiplies a number of 64 bits by the hash's factor, into `high` and `low`. */
+/** Multiplies a 64-bit value by the Murmur constant, into `high` and `low`. */
 function multiply(ofHigh: number, ofLow: number): void {
   const [a0, a1, b0, b1] = [ofLow & 0xffff, ofLow >>> 16, factorLow & 0xffff, factorLow >>> 16];
   const first = a0 * b0;
@@ -209,7 +212,7 @@ function hash(element: Uint8Array): void {
     ((element[at + 3] ?? 0) << 24);
   for (let at = 0; at < whole; at += 8) {
     multiply(wordAt(at + 4), wordAt(at));
-    // Shifted by 47: only the upper half reaches the lower one.
+    // `k ^= k >> 47`, which changes only the lower half.
     multiply(high, low ^ (high >>> 15));
     multiply(sumHigh ^ high, sumLow ^ low);
     [sumHigh, sumLow] = [high, low];
@@ -222,7 +225,7 @@ function hash(element: Uint8Array): void {
   low ^= high >>> 15;
 }
 
-/** The place of the lowest 1 from 1 on. */
+/** Returns the 1-based position of the lowest set bit. */
 function lowestOne(bits: number): number {
   return 32 - Math.clz32(bits & -bits);
 }

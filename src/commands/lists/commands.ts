@@ -1,7 +1,8 @@
 /**
- * Lists: the name of a value is its position (`positions.ts`). LMPOP, and what may wait, is in `src/commands/blocking/commands.ts`.
+ * List commands. Each element is stored under its position (`positions.ts`). The blocking commands and
+ * cross-slot LMPOP are in `src/commands/blocking/commands.ts`.
  *
- * Checks stand in the order that Redis has them in, so that the same one of several errors is told.
+ * Checks run in the same order as in Redis, so a command with several errors reports the same one.
  */
 
 import { type ByteString, equalBytes } from '../../base/bytes.ts';
@@ -38,7 +39,7 @@ export function push(list: Collection, side: Side, elements: readonly Uint8Array
   return list.size;
 }
 
-/** Takes up to so many elements from an end. */
+/** Pops up to `count` elements from one end. */
 function pop(list: Collection, side: Side, count: number): Uint8Array[] {
   const { size } = list;
   const taken =
@@ -52,7 +53,10 @@ function pop(list: Collection, side: Side, count: number): Uint8Array[] {
   });
 }
 
-/** @param only nothing is pushed to a list that is not there */
+/**
+ * Returns the handler of a push command.
+ * @param onlyIfExists do not create a missing list
+ */
 function pushing(side: Side, isOnly = false): Handler {
   return writing(KIND_LIST, ({ args }, list) =>
     isOnly && list!.kind === 0 ? 0 : push(list!, side, args.slice(2)),
@@ -78,12 +82,15 @@ function elementsOf(list: Collection, names: readonly ByteString[]): Uint8Array[
   return names.map((name) => list.get(name)!.value);
 }
 
-/** The position at an index; below 0 it counts from the end. */
+/** Returns the position at an index. A negative index counts from the end. */
 function positionAt(list: Collection, index: Uint8Array): ByteString | undefined {
   return list.nameAt(clampedIntegerOf(index));
 }
 
-/** The part of a list that LRANGE gives and LTRIM leaves. Both indices are within it, and below 0 count from the end. */
+/**
+ * Converts the inclusive indices of LRANGE and LTRIM to a half-open range. Negative indices count from the
+ * end.
+ */
 function rangeOf({ args }: Call, list: Collection): { from: number; to: number } {
   const [first, last] = [clampedIntegerOf(args[2]!), clampedIntegerOf(args[3]!)];
   expectKind(list, KIND_LIST);
@@ -108,12 +115,12 @@ function lset({ args }: Call, list: Collection): RespValue {
   return OK;
 }
 
-/** So many positions are listed at a time: what is looked for mostly stands near an end. */
+/** Positions are fetched in pages of this size, because most searches end near an end of the list. */
 const pageElements = 256;
 
 /**
- * Where an element stands in a list, from one end on and as far as it is asked for.
- * @param lengthMax so many are compared
+ * Lazily yields the indices of an element, searching from one end.
+ * @param lengthMax the most elements to compare
  */
 function* indicesOf(
   list: Collection,
@@ -149,7 +156,7 @@ function linsert({ args }: Call, list: Collection): RespValue {
   return list.size;
 }
 
-/** Removes up to so many from the left, or below 0 from the right; 0 for all. */
+/** Removes up to `count` matches from the left, or from the right if `count` is negative. 0 removes all. */
 function lrem({ args }: Call, list: Collection): RespValue {
   const count = clampedIntegerOf(args[2]!);
   expectKind(list, KIND_LIST);
@@ -187,7 +194,7 @@ function lpos({ args }: Call, list: Collection): RespValue {
   return count === undefined ? (found[0] ?? null) : found;
 }
 
-/** Takes an element from one list and pushes it to another, or to the other end of the same. */
+/** Pops an element from one list and pushes it to another, or to the same list. */
 function move(source: Collection, destination: Collection, from: Side, to: Side): RespValue {
   expectKind(source, KIND_LIST);
   if (source.kind === 0) return null;
@@ -195,13 +202,16 @@ function move(source: Collection, destination: Collection, from: Side, to: Side)
   destination.kindNew = KIND_LIST;
   const name = source.nameAt(from === 'left' ? 0 : -1)!;
   const { value } = source.get(name)!;
-  // First there, then gone here: a list that is turned round never ends, and keeps its time of expiry.
+  // Push before deleting, so that a rotated list never becomes empty and keeps its expiry time.
   push(destination, to, [value]);
   source.delete(name);
   return value;
 }
 
-/** What LMPOP and BLMPOP say behind their keys. @param countAt the argument that says how many keys there are */
+/**
+ * Parses the arguments of LMPOP and BLMPOP.
+ * @param countAt the index of `numkeys`
+ */
 export function mpopOf(args: readonly Uint8Array[], countAt: number): { side: Side; count: number } {
   const keyCount = clampedIntegerOf(args[countAt]!, errorKeyCount);
   if (keyCount < 1) refuse(errorKeyCount);
@@ -214,7 +224,7 @@ export function mpopOf(args: readonly Uint8Array[], countAt: number): { side: Si
   return more.length > 0 ? syntaxError() : { side, count: most };
 }
 
-/** LMPOP of keys of one slot: takes elements from the first list that has some. */
+/** LMPOP within one slot: pops from the first non-empty list. */
 export const popFirst: Handler = writingAny(({ args }, ...lists) => {
   const { side, count } = mpopOf(args, 1);
   const at = lists.findIndex(({ kind }) => kind !== 0);

@@ -1,14 +1,14 @@
 /**
- * Positions in lists: the names of their values, made so that their order as bytes is the order of the list. A position never moves, and
- * nobody makes the same one twice.
+ * List positions: the names under which elements are stored. Their byte order is the list order. A position
+ * is immutable and globally unique.
  *
- * A position is a path of steps and an end mark. A step says on which side of what came before it it lies, its *run* (the time when
- * that began, and its writer) and when it was made. Who pushes where they pushed last goes on in their run, else they begin a new one: so what
- * was pushed on one side of a partition stays together when the other side's is merged with it. To insert between two neighbours
- * is to go a step further from one of them. A step to the left is the complement of one to the right: the left end is a mirror of
- * the right one.
+ * A position is a path of steps followed by a terminator. A step holds its side relative to the preceding
+ * path, its run (the run's start time and its writer) and its creation time. A writer that pushes next to its
+ * own last element continues its run, and otherwise starts a new one. So elements pushed on one side of a
+ * network partition stay contiguous after the merge. An insert between two neighbours extends the path of one
+ * of them. A left step is the bitwise complement of a right step, so the two ends mirror each other.
  *
- *   step: side u8, run (time u48, actor u48), made at (time u48, logical u16)
+ *   step: side u8, run (time u48, actor u48), created at (time u48, logical u16)
  */
 
 import { type ByteString, ByteWriter, byteString, bytesOf, readU48 } from '../../base/bytes.ts';
@@ -16,7 +16,7 @@ import type { WriterMark } from '../../rows/collection.ts';
 
 export type Side = 'left' | 'right';
 
-/** The end mark is between what lies to the left of a position and what lies to the right. */
+/** The terminator sorts after all left steps and before all right steps. */
 const end = '\x80';
 const sideRight = 0xc0;
 const actorAt = 7;
@@ -34,7 +34,10 @@ function sideOf(step: ByteString): Side | undefined {
   return step.charCodeAt(0) === sideRight ? 'right' : 'left';
 }
 
-/** The step after one to the right, or after none (''): in the run of that, if this writer made it. */
+/**
+ * Returns the right step that follows `last` ('' for none). It continues the run of `last` if this writer
+ * created it.
+ */
 function stepOn(last: ByteString, { time, logical, actor }: WriterMark): ByteString {
   const writer = new ByteWriter(stepLength);
   writer.u8(sideRight);
@@ -49,21 +52,21 @@ function stepOn(last: ByteString, { time, logical, actor }: WriterMark): ByteStr
     : step;
 }
 
-/** The next step on a side, further out than `last` where that lies on the same side. */
+/** Returns a new step on a side, beyond `last` if that is on the same side. */
 function stepBeyond(last: ByteString, side: Side, mark: WriterMark): ByteString {
   const from = sideOf(last) === side ? last : '';
   return side === 'right' ? stepOn(from, mark) : mirrored(stepOn(mirrored(from), mark));
 }
 
 /**
- * A position at an end of a list.
- * @param outermost the one that is there now; undefined for an empty list
+ * Returns a new position at one end of a list.
+ * @param outermost the current position at that end, or undefined for an empty list
  */
 export function positionAtEnd(outermost: ByteString = '', side: Side, mark: WriterMark): ByteString {
   return stepBeyond(outermost.slice(0, stepLength), side, mark) + end;
 }
 
-/** A position between two neighbours: beside the one that is further from the ends. */
+/** Returns a new position between two neighbours, derived from the deeper one. */
 export function positionBetween(before: ByteString, after: ByteString, mark: WriterMark): ByteString {
   const isBelow = after.startsWith(before.slice(0, -1));
   const path = (isBelow ? after : before).slice(0, -1);

@@ -1,6 +1,4 @@
-/**
- * Sets: a member is a name whose value is empty. The order in which members are told is that of their bytes.
- */
+/** Set commands. A member is stored as a name with an empty value, and members are returned in byte order. */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { type RespValue, SetReply } from '../../resp/value.ts';
@@ -20,10 +18,10 @@ const errorFewKeys = errorReply("ERR Number of keys can't be greater than number
 const errorLimit = errorReply("ERR LIMIT can't be negative");
 const noBytes = new Uint8Array(0);
 
-/** Members of some sets together. One that is named many times is looked at once. */
+/** A set operation. A set that is named several times is traversed once. */
 type Combine = (sets: readonly Collection[]) => readonly ByteString[];
 
-/** @param countMax it is enough to find so many */
+/** @param countMax stop after this many members */
 function intersection(sets: readonly Collection[], countMax = Infinity): ByteString[] {
   const [smallest, ...others] = [...new Set(sets)].sort((a, b) => a.size - b.size);
   const common: ByteString[] = [];
@@ -56,7 +54,9 @@ function combined(combine: Combine): Handler {
   return reading(KIND_SET, (_, ...sets) => new SetReply(combine(sets).map(bytesOf)));
 }
 
-/** The key of the result may hold anything, and may be one of the sets. */
+/**
+ * Returns the handler of a …STORE command. The destination may have any type, and may be one of the sources.
+ */
 function stored(combine: Combine): Handler {
   return writingAny((_, target, ...sets) => {
     for (const set of sets) expectKind(set, KIND_SET);
@@ -67,19 +67,19 @@ function stored(combine: Combine): Handler {
   });
 }
 
-/** Whatever a key holds goes; what is set next makes a collection of this kind. */
+/** Clears a key of any type, so that the next write creates a collection of type `kind`. */
 export function replaceAll(target: Collection, kind: number): void {
   if (target.kind !== 0) target.clear();
   target.kindNew = kind;
 }
 
-/** The count of SPOP and its like. */
+/** Parses the non-negative count of SPOP and ZPOPMIN or ZPOPMAX. */
 export function positiveOf(bytes: Uint8Array): number {
   const count = clampedIntegerOf(bytes, errorNotPositive);
   return count < 0 ? refuse(errorNotPositive) : count;
 }
 
-/** What follows `numkeys` and the keys of SINTERCARD and ZINTERCARD. @returns Infinity for no limit */
+/** Parses the LIMIT option of SINTERCARD and ZINTERCARD. Returns Infinity for no limit. */
 export function cardinalityLimitOf(args: readonly Uint8Array[], from: number): number {
   let limit = 0;
   for (let at = from; at < args.length; at += 2) {

@@ -1,6 +1,4 @@
-/**
- * Commands of sets, as data; see `src/commands/core/command.ts` for what each field means.
- */
+/** Metadata of the set commands. The fields are described in `src/commands/core/command.ts`. */
 
 import type { CommandSpec } from '../core/command.ts';
 

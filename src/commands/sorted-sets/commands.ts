@@ -1,5 +1,6 @@
 /**
- * Sorted sets: members with scores. See `score-order.ts` for how they are kept, `set-operations.ts` for ZUNION and its like.
+ * Sorted-set commands. `score-order.ts` describes the representation, and `set-operations.ts` has ZUNION,
+ * ZINTER and ZDIFF.
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
@@ -30,13 +31,13 @@ const errorCount = errorReply('ERR count should be greater than 0');
 const addWords = ['NX', 'XX', 'GT', 'LT', 'CH', 'INCR'] as const;
 type AddWord = (typeof addWords)[number];
 
-/** What ZADD, ZINCRBY and GEOADD ask for. */
+/** The parsed arguments of ZADD, ZINCRBY and GEOADD. */
 export interface Addition {
   readonly words: ReadonlySet<string>;
   readonly members: readonly Scored[];
 }
 
-/** Members in a reply: with scores they are pairs, which lie flat in RESP2. */
+/** Returns members as a reply. With scores they are pairs, which RESP2 flattens. */
 export function replyOfScored(call: Call, list: readonly Scored[], withScores: boolean): RespValue {
   if (!withScores) return list.map(({ member }) => bytesOf(member));
   const pairs = list.map(pairOf);
@@ -51,7 +52,7 @@ function doubleOrNull(score: number | undefined): RespValue {
   return score === undefined ? null : new DoubleReply(score);
 }
 
-/** @throws CommandError for words that exclude each other */
+/** @throws CommandError if the options are incompatible */
 export function checkAddition(words: ReadonlySet<string>, memberCount: number): void {
   if (words.has('NX') && words.has('XX')) refuse(errorNxXx);
   if ([...words].filter((word) => word === 'NX' || word === 'GT' || word === 'LT').length > 1)
@@ -77,7 +78,7 @@ function additionOf(args: readonly Uint8Array[], isIncrement: boolean): Addition
   return { words, members };
 }
 
-/** Adds members, or changes their scores, as the words allow. */
+/** Adds members or updates their scores, as the options allow. */
 export function addMembers(set: Collection, { words, members }: Addition): RespValue {
   let added = 0;
   let updated = 0;
@@ -112,7 +113,7 @@ function adding(isIncrement: boolean): Handler {
   });
 }
 
-/** ZRANGE, and its older forms, which say in their names by what. */
+/** Returns the handler of ZRANGE, or of a legacy form whose name implies the range type and direction. */
 function ranging(by?: RangeBy, isReverse = false): Handler {
   return readingAny((call, set) => {
     const { run, withScores } = rangeQueryOf(call.args, 2, false, by, isReverse);
@@ -121,7 +122,7 @@ function ranging(by?: RangeBy, isReverse = false): Handler {
   });
 }
 
-/** Whatever the key held goes. @returns how many members there are now */
+/** Replaces a key of any type with the given members, and returns their number. */
 export function storeScored(target: Collection, list: readonly Scored[]): number {
   replaceAll(target, KIND_SORTED_SET);
   for (const { member, score } of list) setScore(target, member, score);
@@ -173,7 +174,7 @@ function ranking(isReverse: boolean): Handler {
   });
 }
 
-/** Takes members away from one end. */
+/** Pops members from one end. */
 export function popMembers(set: Collection, isMax: boolean, count: number): readonly Scored[] {
   const popped = isMax
     ? scoredBetween(set, set.size - count, set.size).reverse()
@@ -193,14 +194,14 @@ function popping(isMax: boolean): Handler {
   });
 }
 
-/** What ZMPOP asks for, and BZMPOP after its timeout. */
+/** The parsed arguments of ZMPOP, and of BZMPOP after its timeout. */
 export interface PopQuery {
   readonly keyCount: number;
   readonly isMax: boolean;
   readonly count: number;
 }
 
-/** @param at the argument that says how many keys there are */
+/** @param at the index of `numkeys` */
 export function popQueryOf(args: readonly Uint8Array[], at: number): PopQuery {
   const keyCount = clampedIntegerOf(args[at]!, errorKeyCount);
   if (keyCount < 1) refuse(errorKeyCount);
@@ -217,7 +218,7 @@ export function popQueryOf(args: readonly Uint8Array[], at: number): PopQuery {
   return { keyCount, isMax, count };
 }
 
-/** Pops from the first of some keys that holds anything: the key and what was popped, or undefined. */
+/** Pops from the first non-empty key. Returns that key and the popped members, or undefined. */
 export function popFirst(
   keys: readonly Uint8Array[],
   sets: readonly Collection[],
@@ -279,7 +280,7 @@ export const SORTED_SETS_HANDLERS: HandlerTable = {
   zpopmin: popping(false),
   zpopmax: popping(true),
   zmpop: (call) => {
-    // Without keys nobody would know where to ask.
+    // Validate first: with an invalid `numkeys` the call has no keys to route by.
     popQueryOf(call.args, 1);
     zmpop(call);
   },

@@ -1,6 +1,4 @@
-/**
- * Commands of sorted sets, as data; see `src/commands/core/command.ts` for what each field means.
- */
+/** Metadata of the sorted-set commands. The fields are described in `src/commands/core/command.ts`. */
 
 import type { CommandSpec } from '../core/command.ts';
 

@@ -1,5 +1,6 @@
 /**
- * Ranges of sorted sets: by rank, by score and by member, as ZRANGE and its older forms, ZCOUNT, ZLEXCOUNT and ZREMRANGEBY… say them.
+ * Sorted-set ranges by rank, score and member, for ZRANGE and its legacy forms, ZCOUNT, ZLEXCOUNT and
+ * ZREMRANGEBY….
  */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
@@ -16,10 +17,10 @@ const errorRankLimit = errorReply(
 );
 const errorMemberScores = errorReply('ERR syntax error, WITHSCORES not supported in combination with BYLEX');
 
-/** Some members that stand beside each other in an order, from the lowest to the highest. */
+/** The consecutive members in a range, in ascending order. */
 export interface Stretch {
   readonly count: number;
-  /** From one of them to another, the end left out. */
+  /** Returns the members at the offsets `[from, to)`. */
   slice(from?: number, to?: number): Scored[];
 }
 
@@ -27,10 +28,13 @@ export type Range = (set: Collection) => Stretch;
 
 export type RangeBy = 'rank' | 'score' | 'member';
 
-/** Redis is less strict with the end of a range than with a score: spaces may lead, and what no double holds is infinite or 0. */
+/**
+ * Redis parses range bounds more leniently than scores: it allows leading spaces, overflow to infinity and
+ * underflow to 0.
+ */
 const looseDecimal = /^[ \t-\r]*[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i;
 
-/** An end of a range of scores: `1.5`, `(1.5`. `strtod` takes nothing for 0. */
+/** Parses a score bound such as `1.5` or `(1.5`. An empty string is 0, as with `strtod`. */
 function scoreEnd(bytes: Uint8Array): { readonly score: number; readonly isOpen: boolean } {
   const text = byteString(bytes);
   const isOpen = text.startsWith('(');
@@ -49,7 +53,7 @@ function scoreRange(low: Uint8Array, high: Uint8Array): Range {
   };
 }
 
-/** @param slice gives members by their places among all */
+/** @param slice returns members by their rank in the whole set */
 function stretch(from: number, to: number, slice: (from: number, to: number) => Scored[]): Stretch {
   const count = Math.max(0, to - from);
   return {
@@ -59,7 +63,7 @@ function stretch(from: number, to: number, slice: (from: number, to: number) => 
   };
 }
 
-/** How many members are below an end of a range: `-`, `+`, `[a`, `(a`. */
+/** Parses a lexicographical bound (`-`, `+`, `[a`, `(a`) into a function that counts the members below it. */
 function memberEnd(bytes: Uint8Array, isLow: boolean): (set: Collection) => number {
   const text = byteString(bytes);
   if (text === '-') return () => 0;
@@ -70,7 +74,10 @@ function memberEnd(bytes: Uint8Array, isLow: boolean): (set: Collection) => numb
   return (set) => set.placeOf(member) + (isOpen === isLow && set.get(member) !== undefined ? 1 : 0);
 }
 
-/** Meant for sets in which all scores are the same; where they are not it is still the order of members. */
+/**
+ * Returns a lexicographical range. It is meant for sets with equal scores, and uses member order even if the
+ * scores differ.
+ */
 function memberRange(low: Uint8Array, high: Uint8Array): Range {
   const from = memberEnd(low, true);
   const to = memberEnd(high, false);
@@ -92,21 +99,24 @@ function rankRange(first: Uint8Array, last: Uint8Array, isReverse: boolean): Ran
   };
 }
 
-/** A range that two arguments say, the lower end first. @throws CommandError */
+/**
+ * Parses a range from its lower and upper bound.
+ * @throws CommandError
+ */
 export function rangeOf(by: RangeBy, low: Uint8Array, high: Uint8Array): Range {
   if (by === 'score') return scoreRange(low, high);
   return by === 'member' ? memberRange(low, high) : rankRange(low, high, false);
 }
 
-/** What a command of the family of ZRANGE asks for. */
+/** The parsed arguments of a command in the ZRANGE family. */
 export interface RangeQuery {
   readonly withScores: boolean;
   readonly run: (set: Collection) => readonly Scored[];
 }
 
 /**
- * @param at the argument with the first end of the range
- * @param by left out: the options say it, and the direction
+ * @param at the index of the first bound
+ * @param by if omitted, the options determine the range type and direction
  */
 export function rangeQueryOf(
   args: readonly Uint8Array[],

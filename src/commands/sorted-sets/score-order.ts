@@ -1,6 +1,6 @@
 /**
- * The order by score of a sorted set. A member is a name, its score the value: 8 bytes. The collection keeps that order beside the order of
- * names, once a command needs it.
+ * The score order of a sorted set. A member is stored as a name whose value is its 8-byte score. The
+ * collection builds the score index on first use, and maintains it beside the name order.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -18,7 +18,7 @@ export function scoreOf(set: Pick<Collection, 'get'>, member: ByteString): numbe
   return value === undefined ? undefined : scoreOfValue(value);
 }
 
-/** Below 0 if `a` comes before `b`: by score, then by the bytes of the member. */
+/** Compares by score, and then by the bytes of the member. */
 export function compareScored(a: Scored, b: Scored): number {
   if (a.score !== b.score) return a.score < b.score ? -1 : 1;
   return a.member < b.member ? -1 : a.member === b.member ? 0 : 1;
@@ -28,18 +28,18 @@ function scoredOf(entry: Entry): Scored {
   return { member: entry.name, score: scoreOfEntry(entry) };
 }
 
-/** Members from one rank to another, the end left out. */
+/** Returns the members with ranks in `[from, to)`. */
 export function scoredBetween(set: Collection, from: number, to: number): Scored[] {
   return set.byScore.slice(Math.max(from, 0), Math.min(to, set.size)).map(scoredOf);
 }
 
-/** How many at the front are so. */
+/** Returns the number of leading members that satisfy `isBefore`. */
 export function countWhile(set: Collection, isBefore: (scored: Scored) => boolean): number {
   const { byScore } = set;
   return byScore.placeOf(byScore.find((entry) => isBefore(scoredOf(entry))));
 }
 
-/** The place of a member of the set in its order. */
+/** Returns the rank of a member of the set. */
 export function rankOf(set: Collection, member: ByteString, score: number): number {
   const one = { member, score };
   return countWhile(set, (other) => compareScored(other, one) < 0);

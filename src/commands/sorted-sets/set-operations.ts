@@ -1,5 +1,6 @@
 /**
- * ZUNION, ZINTER, ZDIFF, what stores their results, and ZINTERCARD. A set may stand among sorted sets: its members have the score 1.
+ * ZUNION, ZINTER, ZDIFF, their STORE variants, and ZINTERCARD. A plain set is a valid input, and its members
+ * have the score 1.
  */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
@@ -18,7 +19,7 @@ import { compareScored, type Scored, scoreOf } from './score-order.ts';
 
 const errorWeight = errorReply('ERR weight value is not a float');
 
-/** One of the sets, with what its scores are multiplied by. */
+/** An input set and the factor for its scores. */
 interface Source {
   readonly set: Collection;
   readonly weight: number;
@@ -26,7 +27,7 @@ interface Source {
 
 type Aggregate = (a: number, b: number) => number;
 
-/** Infinity and minus infinity make 0, and so does infinity times 0. */
+/** Maps NaN to 0: the result of adding opposite infinities, or of multiplying infinity by 0. */
 function orZero(score: number): number {
   return Number.isNaN(score) ? 0 : score;
 }
@@ -37,7 +38,7 @@ const aggregates: ReadonlyMap<string, Aggregate> = new Map([
   ['MAX', (a: number, b: number) => (Number.isNaN(b) ? a : Math.max(a, b))],
 ]);
 
-/** Not in order yet. */
+/** A set operation. Its result is unsorted. */
 type Combine = (sources: readonly Source[], aggregate: Aggregate) => Scored[];
 
 function plainScore(set: Collection, member: ByteString): number | undefined {
@@ -45,7 +46,7 @@ function plainScore(set: Collection, member: ByteString): number | undefined {
   return set.get(member) === undefined ? undefined : 1;
 }
 
-/** From the smallest to the largest, as Redis adds them up: the sum of doubles depends on it. */
+/** Sorts the inputs by ascending size, as Redis does, because floating-point sums depend on the order. */
 function bySize(sources: readonly Source[]): readonly Source[] {
   return [...sources].sort((a, b) => a.set.size - b.set.size);
 }
@@ -87,8 +88,8 @@ function difference([first, ...others]: readonly Source[]): Scored[] {
 }
 
 /**
- * How many keys there are.
- * @param at the argument that says it
+ * Parses and validates `numkeys`.
+ * @param at the index of that argument
  */
 function keyCountOf({ args, command }: Call, at: number): number {
   const count = clampedIntegerOf(args[at]!);
@@ -101,7 +102,7 @@ function checkKinds(sets: readonly Collection[]): void {
     if (kind !== 0 && kind !== KIND_SET && kind !== KIND_SORTED_SET) refuse(ERROR_WRONG_TYPE);
 }
 
-/** Reads the arguments from the number of keys on, and combines the sets. */
+/** Parses the arguments from `numkeys` on, and combines the sets. */
 function combined(
   call: Call,
   at: number,
@@ -138,7 +139,9 @@ function replied(combine: Combine): Handler {
   });
 }
 
-/** The key of the result may hold anything, and may be one of the sets. */
+/**
+ * Returns the handler of a …STORE command. The destination may have any type, and may be one of the sources.
+ */
 function stored(combine: Combine): Handler {
   return writingAny((call, target, ...sets) => storeScored(target!, combined(call, 2, sets, combine).list));
 }

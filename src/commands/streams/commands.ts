@@ -1,7 +1,8 @@
 /**
- * Streams: XADD, XRANGE and their like. What they keep is in `data-model.ts`, groups of consumers are in `consumer-groups.ts`.
+ * Stream commands such as XADD and XRANGE. The representation is in `data-model.ts`, and consumer groups are
+ * in `consumer-groups.ts`.
  *
- * Checks stand in the order that Redis has them in, so that the same one of several errors is told.
+ * Checks run in the same order as in Redis, so a command with several errors reports the same one.
  */
 
 import { byteString } from '../../base/bytes.ts';
@@ -61,39 +62,39 @@ const errorSetBelowDeleted = errorReply(
 );
 const errorAdded = errorReply('ERR entries_added must be positive');
 
-/** The stream under a key. Ends the command if the key is of another type. */
+/** Returns the stream at a key. Throws WRONGTYPE for another type. */
 export function streamToRead(values: Collection): Stream {
   expectKind(values, KIND_STREAM);
   return new Stream(values);
 }
 
-/** As `streamToRead`; a key that is not there may become a stream. */
+/** Like `streamToRead`, but the first write to a missing key creates the stream. */
 export function streamToWrite(values: Collection): Stream {
   expectWritable(values, KIND_STREAM);
   return new Stream(values);
 }
 
-/** An entry as it is told: its id, and its fields and values in one list. */
+/** Returns an entry as a reply: its ID, and a flat list of its fields and values. */
 export function entryReply(stream: Stream, entry: Entry): RespValue {
   return [idReply(entry.id), stream.fieldsOf(entry)];
 }
 
-/** Which entries go: all but the latest so many, or all before an id. */
+/** A trimming strategy: keep the latest `maxLength` entries, or those from `minId` on. */
 interface Trim {
   maxLength?: number;
   minId?: StreamId;
-  /** With `~` no more than so many. */
+  /** The most entries to remove (LIMIT, which requires `~`). */
   limit: number;
 }
 
 interface AddOptions {
   readonly trim: Trim | undefined;
   readonly isOnly: boolean;
-  /** Of XADD: where the id stands. */
+  /** The index of XADD's ID argument. */
   readonly idAt: number;
 }
 
-/** What XADD has before its id, and XTRIM at all. */
+/** Parses the options of XTRIM, or those of XADD before the ID. */
 function addOptionsOf(args: readonly Uint8Array[], isAdd: boolean): AddOptions {
   let trim: Trim | undefined;
   let isOnly = false;
@@ -133,7 +134,10 @@ function addOptionsOf(args: readonly Uint8Array[], isAdd: boolean): AddOptions {
   return { trim, isOnly, idAt: at };
 }
 
-/** Removes what is too much, the oldest first. `~` is taken at its word: an entry costs no more to remove than a block. */
+/**
+ * Trims the oldest entries, and returns their number. `~` trims exactly too, because entries are not stored
+ * in blocks.
+ */
 function trimmed(stream: Stream, { maxLength, minId, limit }: Trim): number {
   const before = minId === undefined ? undefined : idBefore(minId);
   const tooMany = maxLength === undefined ? Number.POSITIVE_INFINITY : stream.length - maxLength;
@@ -144,7 +148,7 @@ function trimmed(stream: Stream, { maxLength, minId, limit }: Trim): number {
   return gone.length;
 }
 
-/** The id of a new entry. */
+/** Returns the ID for a new entry. */
 function nextId(stream: Stream, given: string, wall: number): StreamId {
   const { lastId } = stream.facts;
   if (lastId === ID_MAX) refuse(errorExhausted);
@@ -155,7 +159,7 @@ function nextId(stream: Stream, given: string, wall: number): StreamId {
   }
   const isOpenEnded = given.endsWith('-*');
   let id = parseId(isOpenEnded ? given.slice(0, -2) : given)!;
-  // The milliseconds that were asked for stay, also where their last sequence number is taken.
+  // Keep the requested milliseconds even if their sequence numbers are exhausted; the command then fails.
   if (isOpenEnded && id.slice(0, 8) === after.slice(0, 8)) id = after;
   return id > lastId ? id : refuse(errorSmallId);
 }
@@ -174,7 +178,7 @@ function xadd({ args, data }: Call, values: Collection): RespValue {
   return idReply(id);
 }
 
-/** An end of an interval; `(` leaves out the id itself. */
+/** Parses a range bound. `(` makes it exclusive. */
 export function boundOf(bytes: Uint8Array, isStart: boolean): StreamId {
   const isOpen = bytes.length > 1 && bytes[0] === 0x28;
   const missing = isStart ? 0n : 2n ** 64n - 1n;
@@ -250,15 +254,15 @@ const errorGroupOnly = errorReply(
   'ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.',
 );
 
-/** What XREAD and XREADGROUP have before their streams. */
+/** The parsed arguments of XREAD and XREADGROUP. */
 export interface ReadOptions {
   readonly count: number;
   readonly noAck: boolean;
-  /** Of BLOCK: milliseconds, 0 for ever. */
+  /** The BLOCK timeout in milliseconds. 0 blocks forever. */
   readonly timeoutMs: number | undefined;
-  /** Where the group stands, before its consumer; 0 in XREAD. */
+  /** The index of the group name, which the consumer name follows. 0 for XREAD. */
   readonly groupAt: number;
-  /** Where the first stream stands. */
+  /** The index of the first key. */
   readonly streamsAt: number;
   readonly ids: readonly Uint8Array[];
 }
@@ -269,7 +273,7 @@ function timeoutOf(bytes: Uint8Array, wall: number): number {
   return fitsInteger64(BigInt(timeoutMs) + BigInt(wall)) ? Number(timeoutMs) : refuse(errorTimeoutLarge);
 }
 
-/** Options come in any order, GROUP too. */
+/** Parses the options, which may come in any order, including GROUP. */
 export function readOptionsOf({ args, command, data }: Call): ReadOptions {
   const isGroup = command.fullName === 'xreadgroup';
   const expectGroup = (option: string): void => {
@@ -303,12 +307,13 @@ export function readOptionsOf({ args, command, data }: Call): ReadOptions {
     refuse(errorReply(`ERR Unbalanced '${command.fullName}' list of streams: ${wanted}`));
   }
   if (isGroup && groupAt === 0) refuse(errorNoGroup);
-  // Keys are found behind the first word STREAMS that can be the option: a name that comes so late would be taken for it.
+  // Key extraction looks for the first STREAMS that can be the keyword, and would mistake a group or consumer
+  // name this late for it.
   if (groupAt > 2 && args.slice(groupAt, groupAt + 2).some((name) => isWord(name, 'STREAMS'))) syntaxError();
   return { count, noAck, timeoutMs, groupAt, streamsAt: at + 1, ids: streams.slice(streams.length / 2) };
 }
 
-/** What was read of each stream by its key, or nil if that is nothing. */
+/** Returns the entries of each stream by key, or nil if there are none. */
 export function streamsReply(call: Call, found: readonly (readonly [RespValue, RespValue])[]): RespValue {
   if (found.length === 0) return NULL_ARRAY;
   return call.session.protocol === 3 ? new MapReply(found) : found;
@@ -332,7 +337,7 @@ function xread(call: Call, all: readonly Collection[]): RespValue {
   return streamsReply(call, found);
 }
 
-/** XREAD without a wait, of streams that are read together. */
+/** Non-blocking XREAD of streams that are read together. */
 export const READ: Handler = readingAny((call, ...all) => xread(call, all));
 
 export const STREAMS_HANDLERS: HandlerTable = {

@@ -1,7 +1,8 @@
 /**
- * Groups of consumers that share the entries of a stream: XGROUP, XREADGROUP, XACK, XPENDING, XCLAIM, XAUTOCLAIM and XINFO.
+ * Consumer groups: XGROUP, XREADGROUP, XACK, XPENDING, XCLAIM, XAUTOCLAIM and XINFO.
  *
- * In a partition both sides may deliver an entry: at least once, as after a consumer that died.
+ * Delivery is at least once: both sides of a network partition may deliver an entry, just as it is
+ * redelivered after a consumer fails.
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
@@ -39,12 +40,15 @@ const errorIdle = errorReply('ERR Invalid min-idle-time argument for XCLAIM');
 const errorAutoIdle = errorReply('ERR Invalid min-idle-time argument for XAUTOCLAIM');
 const errorCount = errorReply('ERR COUNT must be > 0');
 const claimedDefault = 100;
-/** The greatest COUNT that Redis takes. */
+/** The largest COUNT that Redis accepts. */
 const claimedMax = 2n ** 59n - 1n;
-/** XAUTOCLAIM looks at so many for each that it may claim. */
+/** XAUTOCLAIM scans at most this many pending entries for each one that it may claim. */
 const attemptsPerClaim = 10;
 const fullDefault = 10;
-/** That a consumer asked in vain is written only so often, milliseconds: each write wakes those who wait for the stream, itself too. */
+/**
+ * The minimum interval between updates of a consumer's seen time after empty reads, in milliseconds. Each
+ * write wakes the clients blocked on the stream, including this consumer.
+ */
 const seenEveryMs = 1000;
 
 function noGroup(group: Uint8Array, key: Uint8Array, where = ''): never {
@@ -67,7 +71,7 @@ function subcommandError(call: Call): never {
 
 // XGROUP.
 
-/** What CREATE and SETID have behind the id. */
+/** Parses the options of CREATE and SETID after the ID. */
 function groupOptionsOf(call: Call, mayMake: boolean): { isMade: boolean; entriesRead: number } {
   const { args } = call;
   let isMade = false;
@@ -100,7 +104,7 @@ function create(call: Call, values: Collection): RespValue {
   return OK;
 }
 
-/** The group that a subcommand of XGROUP names, which must be there. */
+/** Returns the group that an XGROUP subcommand names. Throws if it does not exist. */
 function groupOf(call: Call, stream: Stream): ByteString {
   if (!stream.exists) refuse(errorNoStream);
   const group = call.text(3);
@@ -108,7 +112,7 @@ function groupOf(call: Call, stream: Stream): ByteString {
   return group;
 }
 
-/** A subcommand of XGROUP on a group that must be there. */
+/** Returns the handler of an XGROUP subcommand on an existing group. */
 function ofGroup(run: (call: Call, stream: Stream, group: ByteString) => RespValue) {
   return writing(KIND_STREAM, (call, values) => {
     const stream = new Stream(values!);
@@ -143,7 +147,7 @@ function removeConsumer({ args }: Call, stream: Stream, group: ByteString): Resp
 
 // Reading and claiming.
 
-/** Who asks is a consumer from then on. */
+/** Creates the consumer if necessary, and updates its seen and active times. */
 function meet(stream: Stream, group: ByteString, name: ByteString, wall: number, isActive: boolean): void {
   const known = stream.consumer(group, name);
   if (known !== undefined && !isActive && wall - known.seenAt < seenEveryMs) return;
@@ -170,7 +174,7 @@ function deliver(
   return entries.map((entry) => entryReply(stream, entry));
 }
 
-/** The first so many that are wanted, up to an id. */
+/** Returns the first `count` matching pending entries, up to the ID `to`. */
 function firstOf(
   all: Iterable<Pending>,
   to: StreamId,
@@ -185,7 +189,7 @@ function firstOf(
   return found;
 }
 
-/** What a consumer was given and has not acknowledged, after an id. */
+/** Redelivers a consumer's pending entries after an ID. */
 function history(
   stream: Stream,
   group: ByteString,
@@ -236,7 +240,7 @@ function xack({ args }: Call, stream: Stream): RespValue {
   return ids.filter((id) => stream.acknowledge(group, id)).length;
 }
 
-/** Since it was delivered, by a node whose clock may be ahead. */
+/** Returns the time since delivery. It is clamped to 0, because the delivering node's clock may be ahead. */
 function idleOf({ deliveredAt }: Pick<Pending, 'deliveredAt'>, wall: number): number {
   return Math.max(0, wall - deliveredAt);
 }
@@ -284,7 +288,7 @@ interface ClaimOptions {
   lastId: StreamId | undefined;
 }
 
-/** What XCLAIM has behind its ids. */
+/** Parses the options of XCLAIM after the IDs. */
 function claimOptionsOf(args: readonly Uint8Array[], from: number, wall: number): ClaimOptions {
   const options: ClaimOptions = {
     ...{ deliveredAt: wall, deliveries: undefined, lastId: undefined },
@@ -314,14 +318,15 @@ function claimOptionsOf(args: readonly Uint8Array[], from: number, wall: number)
       at++;
     } else refuse(ErrorReply.ofLine(`ERR Unrecognized XCLAIM option '${byteString(arg)}'`));
   }
-  // Nobody was given anything in the future, or before there were clocks.
+  // A negative or future delivery time becomes the current time.
   if (options.deliveredAt < 0 || options.deliveredAt > wall) options.deliveredAt = wall;
   return options;
 }
 
 /**
- * Gives an entry to a consumer: all that have its id, if two sides of a partition made the same one.
- * @returns nothing if the entry is gone: then it waits for nobody any more
+ * Assigns a pending entry to a consumer, including all entries with its ID if both sides of a network
+ * partition generated it.
+ * @returns an empty list if the entry was deleted, in which case it is no longer pending
  */
 function claim(
   stream: Stream,
@@ -416,7 +421,7 @@ function infoStream(call: Call, stream: Stream): RespValue {
   const { length, firstId } = stream;
   const common: [RespValue, RespValue][] = [
     ['length', length],
-    // Redis has its entries in a radix tree of blocks.
+    // Placeholders: Redis stores entries in a radix tree of blocks, and Dure does not.
     ['radix-tree-keys', length === 0 ? 0 : 1],
     ['radix-tree-nodes', 2],
     ['last-generated-id', idReply(lastId)],
@@ -513,7 +518,7 @@ const onStream = (run: (call: Call, stream: Stream) => RespValue) =>
 const atStream = (run: (call: Call, stream: Stream) => RespValue) =>
   reading(KIND_STREAM, (call, values) => run(call, new Stream(values!)));
 
-/** XREADGROUP without a wait. */
+/** Non-blocking XREADGROUP. */
 export const READ_GROUP: Handler = writingAny((call, ...all) => xreadgroup(call, all));
 
 export const STREAM_GROUPS_HANDLERS: HandlerTable = {

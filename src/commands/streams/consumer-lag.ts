@@ -1,8 +1,11 @@
-/** How far a group is in a stream, counted in entries. That is not known where deleted ones stand between. */
+/**
+ * The read counter and lag of a consumer group, in entries. Both are unknown if deleted entries lie in the
+ * counted range.
+ */
 
 import { type Group, ID_MIN, READ_UNKNOWN, type Stream, type StreamId } from './data-model.ts';
 
-/** Whether entries after an id may have been deleted, so that they cannot be counted. */
+/** Returns true if entries after an ID may have been deleted, so that they cannot be counted. */
 export function hasGaps(stream: Stream, from: StreamId): boolean {
   const { maxDeletedId } = stream.facts;
   return (
@@ -10,7 +13,7 @@ export function hasGaps(stream: Stream, from: StreamId): boolean {
   );
 }
 
-/** How many entries there ever were up to an id; `READ_UNKNOWN` where deleted ones stand between. */
+/** Returns the number of entries ever added up to an ID, or `READ_UNKNOWN` if it cannot be determined. */
 export function entriesUpTo(stream: Stream, id: StreamId): number {
   const { entriesAdded, lastId, maxDeletedId } = stream.facts;
   const { length, firstId } = stream;
@@ -21,7 +24,7 @@ export function entriesUpTo(stream: Stream, id: StreamId): number {
   return id === firstId ? entriesAdded - length + 1 : READ_UNKNOWN;
 }
 
-/** How many entries a group has not read yet; null where that is not known. */
+/** Returns the number of entries that a group has not read, or null if that is unknown. */
 export function lagOf(stream: Stream, { lastId, entriesRead }: Group): number | null {
   const { entriesAdded, maxDeletedId } = stream.facts;
   const { length, firstId } = stream;

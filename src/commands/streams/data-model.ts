@@ -1,20 +1,20 @@
 /**
- * A stream as values with names. A letter tells what a name is of:
+ * Stores a stream as the named values of a collection. The first byte of a name gives its type:
  *
  * | Name | Value |
  * |---|---|
- * | `e`, id, writer | an entry: its fields and values, then the id of its writer's entry before it |
- * | `m`, writer | of their entries the last id and how many there ever were, and the greatest id that they deleted |
- * | `g`, group | the id delivered last, how many entries were read up to there, and up to where the entries of each writer |
- * | `c`, group, consumer | when it asked last, and when it got something last |
- * | `p`, group, id | an entry that was delivered and not acknowledged: to whom, when, how often |
+ * | `e`, ID, writer | an entry: its fields and values, then the ID of the same writer's previous entry |
+ * | `m`, writer | the writer's last ID and number of entries added, and the greatest deleted ID |
+ * | `g`, group | the last delivered ID, the number of entries read, and the position in each writer's entries |
+ * | `c`, group, consumer | the consumer's seen time and active time |
+ * | `p`, group, ID | a pending entry: its consumer, delivery time and delivery count |
  *
- * An id is 16 bytes, so that the order of names is that of entries. Two nodes that cannot hear each other may give one id to two entries:
- * the writer in the name keeps both. For the same reason what one of them added may have lower ids than what a group was given by the
- * other; so a group knows how far it is by writer.
+ * An ID is 16 big-endian bytes, so name order is entry order. Two nodes separated by a network partition may
+ * assign the same ID to two entries; the writer in the name keeps both. One node may also add entries below
+ * the IDs that the other has already delivered, so a group tracks its position per writer.
  *
- * The parts of a large stream may come in any order, so an entry may be missing between two that are there. A group notes such a *gap*
- * when it passes it, and is given what turns up there later.
+ * The part rows of a large stream may arrive in any order, so an entry may be missing between two that are
+ * present. A group records a gap when it passes one, and delivers entries that appear there later.
  */
 
 import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../../base/bytes.ts';
@@ -23,13 +23,13 @@ import type { Collection } from '../../rows/collection.ts';
 import { refuse } from '../core/arguments.ts';
 import { errorReply } from '../core/error-replies.ts';
 
-/** An id: milliseconds and a sequence number, 8 bytes each. */
+/** Milliseconds and a sequence number, 8 bytes each. */
 export type StreamId = ByteString;
 
 const u64Max = 2n ** 64n - 1n;
 const idBytes = 16;
 const idCharsMax = 127;
-/** Counts are kept in 48 bits, and stay at that. */
+/** Counts are stored in 48 bits, and saturate. */
 const storedMax = 2 ** 48 - 1;
 
 export const ID_MIN: StreamId = '\0'.repeat(idBytes);
@@ -38,7 +38,7 @@ export const ERROR_STREAM_ID: ErrorReply = errorReply(
   'ERR Invalid stream ID specified as stream command argument',
 );
 
-/** The entries read by a group are not known. */
+/** The number of entries that a group has read is unknown. */
 export const READ_UNKNOWN = -1;
 
 function u64Text(value: bigint): ByteString {
@@ -57,7 +57,6 @@ export function idOf(time: bigint, sequence: bigint): StreamId {
   return u64Text(time) + u64Text(sequence);
 }
 
-/** Milliseconds and sequence number. */
 export function idParts(id: StreamId): readonly [time: bigint, sequence: bigint] {
   return [u64At(id, 0), u64At(id, 8)];
 }
@@ -70,14 +69,14 @@ export function idReply(id: StreamId): Uint8Array {
   return bytesOf(idText(id));
 }
 
-/** The next id after one; undefined after the last there is. */
+/** Returns the next ID, or undefined after `ID_MAX`. */
 export function idAfter(id: StreamId): StreamId | undefined {
   const [time, sequence] = [u64At(id, 0), u64At(id, 8)];
   if (sequence < u64Max) return idOf(time, sequence + 1n);
   return time < u64Max ? idOf(time + 1n, 0n) : undefined;
 }
 
-/** The one before; undefined before the first. */
+/** Returns the previous ID, or undefined before `ID_MIN`. */
 export function idBefore(id: StreamId): StreamId | undefined {
   const [time, sequence] = [u64At(id, 0), u64At(id, 8)];
   if (sequence > 0n) return idOf(time, sequence - 1n);
@@ -90,7 +89,10 @@ function u64Of(text: string): bigint | undefined {
   return value <= u64Max ? value : undefined;
 }
 
-/** `ms` or `ms-sequence`; undefined for anything else. @param missing the sequence where none is said */
+/**
+ * Parses `ms` or `ms-sequence`. Returns undefined if the text is invalid.
+ * @param missing the default sequence number
+ */
 export function parseId(text: string, missing = 0n): StreamId | undefined {
   if (text.length > idCharsMax) return undefined;
   const dash = text.indexOf('-');
@@ -99,12 +101,12 @@ export function parseId(text: string, missing = 0n): StreamId | undefined {
   return time === undefined || sequence === undefined ? undefined : idOf(time, sequence);
 }
 
-/** An id of a command that takes no `-` and `+`. */
+/** Parses an ID, without the special IDs `-` and `+`. */
 export function strictIdOf(bytes: Uint8Array, missing = 0n): StreamId {
   return parseId(byteString(bytes), missing) ?? refuse(ERROR_STREAM_ID);
 }
 
-/** An id, or `-` and `+` for the first and the last there is. */
+/** Parses an ID, or `-` and `+` as the minimum and maximum. */
 export function rangeIdOf(bytes: Uint8Array, missing = 0n): StreamId {
   const text = byteString(bytes);
   if (text === '-') return ID_MIN;
@@ -126,9 +128,12 @@ export interface Entry {
 
 export interface Group {
   readonly lastId: StreamId;
-  /** `READ_UNKNOWN` after an XDEL, or where it was not said. */
+  /** `READ_UNKNOWN` after an XDEL, or if ENTRIESREAD was not given. */
   readonly entriesRead: number;
-  /** Where it began, and up to where it was given the entries of each writer since. Left out, all up to `lastId` counts as given. */
+  /**
+   * The group's start, and its position in each writer's entries. If omitted, all entries up to `lastId`
+   * count as delivered.
+   */
   readonly progress?: GroupProgress;
 }
 
@@ -138,16 +143,19 @@ export interface GroupProgress {
   readonly gaps: readonly Gap[];
 }
 
-/** Ids of one writer that a group has passed, and was not given: their entries were deleted, or have not come yet. */
+/**
+ * A range of one writer's IDs that a group has passed without delivery, because the entries were deleted or
+ * have not arrived yet.
+ */
 interface Gap {
   readonly writer: ByteString;
   readonly after: StreamId;
   readonly upTo: StreamId;
 }
 
-/** A group keeps the latest ones: those of deleted entries never close. */
+/** A group keeps only its latest gaps, because those of deleted entries never close. */
 const gapsMax = 16;
-/** Entries of other writers may lie in a gap: so many are looked at from each of its ends. */
+/** The most entries scanned from each end of a gap, which may contain entries of other writers. */
 const gapLookMax = 256;
 
 export interface Consumer {
@@ -166,7 +174,7 @@ function greater(a: StreamId, b: StreamId): StreamId {
   return a > b ? a : b;
 }
 
-/** Of the name of an entry; empty for one that was restored from a dump. */
+/** Returns the writer in an entry's name. It is empty for an entry restored from a dump. */
 function writerOf(name: ByteString): ByteString {
   return name.slice(1 + idBytes);
 }
@@ -177,7 +185,10 @@ function encoded(write: (writer: ByteWriter) => void): Uint8Array {
   return writer.view();
 }
 
-/** A group's name before what is the group's: of any length, and yet the names of one group stand together. */
+/**
+ * Returns the name prefix of a group's records. It includes the length of the group name, so that each
+ * group's records are contiguous.
+ */
 function ofGroup(letter: string, group: ByteString): ByteString {
   return `${letter}${String.fromCharCode(group.length >> 8, group.length & 0xff)}${group}`;
 }
@@ -224,7 +235,7 @@ export class Stream {
     return { lastId, maxDeletedId, entriesAdded };
   }
 
-  /** Whatever writers said before. */
+  /** Replaces the metadata of all writers. */
   set facts(facts: StreamFacts) {
     for (const name of this.#names('m')) if (name !== 'm') this.#values.delete(name);
     this.#setFacts('m', facts);
@@ -245,7 +256,7 @@ export class Stream {
     return this.#values.placeOf('f') - this.#first;
   }
 
-  /** Entries from one id to another, both included. */
+  /** Returns the entries with IDs in `[from, to]`. */
   range(
     from: StreamId,
     to: StreamId,
@@ -265,13 +276,13 @@ export class Stream {
     return this.range(ID_MIN, ID_MAX, 1)[0]?.id ?? ID_MIN;
   }
 
-  /** Fields and values, in the order in which they were given. */
+  /** Returns an entry's fields and values in their original order. */
   fieldsOf(entry: Entry): Uint8Array[] {
     const blobs = this.#blobsOf(entry);
     return blobs.length % 2 === 0 ? blobs : blobs.slice(0, -1);
   }
 
-  /** The id of its writer's entry before it, where it tells. */
+  /** Returns the ID of the same writer's previous entry, or `ID_MIN` if none is recorded. */
   #idBefore(entry: Entry): StreamId {
     const blobs = this.#blobsOf(entry);
     return blobs.length % 2 === 0 ? ID_MIN : byteString(blobs.at(-1)!);
@@ -284,7 +295,11 @@ export class Stream {
     return fields;
   }
 
-  /** @param isOwn it is new, and another node may add one with the same id; else it is a copy, of which one is enough */
+  /**
+   * Adds an entry.
+   * @param isOwn true for a new entry, whose ID another node may also assign; false for a restored copy,
+   *   which is deduplicated
+   */
   add(id: StreamId, fields: readonly Uint8Array[], isOwn: boolean): void {
     const writer = isOwn ? this.#ownWriter() : '';
     const facts = this.#factsAt(`m${writer}`);
@@ -297,8 +312,9 @@ export class Stream {
   }
 
   /**
-   * This node as a writer: its actor, and when it began. One that finds nothing of itself begins anew, for it may have added entries all
-   * the same, as a stand-in that has handed them over: a group that is given the later ones must not take those for given.
+   * Returns this node's writer ID: its actor and a start time. A node that finds no record of itself starts a
+   * new writer, because it may have added entries as a fallback node and handed them off. A group that
+   * receives the later entries must not treat those as delivered.
    */
   #ownWriter(): ByteString {
     const { actor, time } = this.#values.mark();
@@ -313,7 +329,7 @@ export class Stream {
   // Groups.
 
   #names(prefix: ByteString): readonly ByteString[] {
-    // The next name that does not begin so, or is the same with a last letter that is one more.
+    // The exclusive upper bound is the prefix with its last byte incremented.
     const end = prefix.slice(0, -1) + String.fromCharCode(prefix.charCodeAt(prefix.length - 1) + 1);
     return this.#values.namesBetween(this.#values.placeOf(prefix), this.#values.placeOf(end));
   }
@@ -360,7 +376,10 @@ export class Stream {
     this.#values.set(`g${name}`, value);
   }
 
-  /** What a group was not given yet, in the order of ids, and how far it is with that: the same object if no further. */
+  /**
+   * Returns a group's undelivered entries in ID order, and its progress after them. `progress` is the same
+   * object if it did not advance.
+   */
   unread(progress: GroupProgress, countMax: number): { entries: Entry[]; progress: GroupProgress } {
     const { start } = progress;
     const late = progress.gaps.flatMap((gap) => this.#entriesIn(gap)).slice(0, countMax);
@@ -369,7 +388,7 @@ export class Stream {
     const entries = [...late, ...(ahead?.entries ?? [])].sort((a, b) => (a.name < b.name ? -1 : 1));
     const { byWriter } = ahead ?? progress;
     const passed = [...progress.gaps];
-    // One row comes whole.
+    // A stream in a single row arrives atomically, so it has no gaps.
     if (this.#values.hasParts) {
       for (const [writer, upTo] of byWriter) {
         const after = greater(start, progress.byWriter.get(writer) ?? start);
@@ -388,7 +407,10 @@ export class Stream {
     return this.range(from, upTo, gapLookMax, true).reverse().filter(isOwn);
   }
 
-  /** What is left of a gap when entries were given. @param given in the order of ids */
+  /**
+   * Returns the gaps that remain after some entries were delivered.
+   * @param given the delivered entries, in ID order
+   */
   #leftOf(gap: Gap, given: readonly Entry[]): Gap[] {
     const { writer, upTo } = gap;
     let { after } = gap;
@@ -403,7 +425,10 @@ export class Stream {
     return left;
   }
 
-  /** The entries beyond where a group is, and how far it comes by them; undefined if nothing was added. */
+  /**
+   * Returns the entries beyond a group's position, and its new position per writer. Returns undefined if
+   * nothing was added.
+   */
   #ahead(
     { start, byWriter }: GroupProgress,
     countMax: number,
@@ -421,14 +446,14 @@ export class Stream {
     }
     const after = idAfter(from);
     if (after === undefined) return undefined;
-    // What lies between may have been given: it is looked further until there are enough.
+    // The range may contain delivered entries, so widen the scan until it yields enough.
     for (let most = countMax; ; most *= 4) {
       const found = this.range(after, ID_MAX, most);
       const entries = found.filter(({ name, id }) => id > givenOf(writerOf(name))).slice(0, countMax);
       if (entries.length < countMax && found.length === most) continue;
-      // Where there is no more, those that are not there are passed.
+      // At the end of the stream, advance past missing entries too.
       const reached = entries.length < countMax ? next : new Map(byWriter);
-      // Writers from before an XSETID are known by their entries alone.
+      // Writers from before an XSETID have no metadata, only entries.
       for (const { name, id } of entries) {
         const writer = writerOf(name);
         reached.set(writer, greater(id, reached.get(writer) ?? id));
@@ -468,12 +493,14 @@ export class Stream {
     this.#values.delete(ofGroup('c', group) + name);
   }
 
-  /** What a group has not acknowledged, by id. */
+  /** Returns a group's pending entries in ID order. */
   pending(group: ByteString): Pending[] {
     return this.#names(ofGroup('p', group)).map((name) => this.#pendingAt(name));
   }
 
-  /** The same from an id on, as far as it is asked for. They may be changed meanwhile. */
+  /**
+   * Lazily yields a group's pending entries from an ID on. The caller may modify them during the iteration.
+   */
   *pendingFrom(group: ByteString, id: StreamId): Generator<Pending> {
     const prefix = ofGroup('p', group);
     const firstFrom = (name: ByteString): ByteString => this.#values.nameAt(this.#values.placeOf(name)) ?? '';
@@ -507,7 +534,7 @@ export class Stream {
     this.#values.set(ofGroup('p', group) + id, value);
   }
 
-  /** @returns whether it was there */
+  /** Removes a pending entry. Returns true if it existed. */
   acknowledge(group: ByteString, id: StreamId): boolean {
     return this.#values.delete(ofGroup('p', group) + id);
   }

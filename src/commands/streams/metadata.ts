@@ -1,6 +1,4 @@
-/**
- * Commands of streams, as data; see `src/commands/core/command.ts` for what each field means.
- */
+/** Metadata of the stream commands. The fields are described in `src/commands/core/command.ts`. */
 
 import type { CommandSpec } from '../core/command.ts';
 

@@ -1,6 +1,7 @@
 /**
- * XREAD and XREADGROUP, which may wait for entries. To wait is to read again, without BLOCK (`src/commands/blocking/commands.ts`); `$` stands for the last id that
- * there was when the command came.
+ * XREAD and XREADGROUP, which may block. A blocked read is retried without BLOCK
+ * (`src/commands/blocking/commands.ts`). `$` is resolved once, to the last ID at the time the command
+ * arrived.
  */
 
 import { byteString, bytesOf } from '../../base/bytes.ts';
@@ -17,8 +18,9 @@ import { READ_GROUP } from './consumer-groups.ts';
 const newestWords = ['+', '-', 'COUNT', '1'].map(bytesOf);
 
 /**
- * Carries out a command for each stream of a call, where that stream is: a large one is not to be brought here.
- * @param commandOf undefined for a stream of which nothing is asked
+ * Executes a separate command for each stream of a call, so that a large stream is read at its coordinator
+ * and not transferred.
+ * @param commandOf returns undefined to skip a stream
  */
 function askEach(
   call: Call,
@@ -37,7 +39,7 @@ function askEach(
   );
 }
 
-/** Gives `then` the ids from which on to read: what is to come is after the newest entry that there is. */
+/** Replaces each `$` with the ID of the stream's newest entry, and passes the IDs to `then`. */
 function resolve(
   call: Call,
   { streamsAt, ids }: ReadOptions,
@@ -48,7 +50,7 @@ function resolve(
       ? [bytesOf('xrevrange'), call.args[streamsAt + at]!, ...newestWords]
       : undefined;
   askEach(call, newestOf, (replies) => {
-    // A key of another type is refused by the read.
+    // The read itself reports WRONGTYPE.
     const failure = replies.find(
       (reply) => reply instanceof ErrorReply && reply.code !== ERROR_WRONG_TYPE.code,
     );
@@ -59,7 +61,7 @@ function resolve(
   });
 }
 
-/** XREAD without a wait. Streams of several slots are read each by itself. */
+/** Executes a non-blocking XREAD. Streams in different slots are read separately. */
 function read(call: Call): void {
   if (call.isInProgram || call.keys.length === 1) READ(call);
   else if (areOfOneSlot(call.keys)) readSnapshot(call, READ);
@@ -78,7 +80,7 @@ function readEach(call: Call): void {
   });
 }
 
-/** The command without BLOCK and ids, its options in one order. */
+/** Returns the command without BLOCK and the IDs, with its options in canonical order. */
 function plainOf({ args }: Call, { count, noAck, groupAt, streamsAt, ids }: ReadOptions): Uint8Array[] {
   return [
     args[0]!,

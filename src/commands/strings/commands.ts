@@ -1,6 +1,6 @@
 /**
- * String commands. A read asks the node for the row; a write that does not look at the old value is a
- * blind write; everything else is an update function (`updates.ts`), run where the key is coordinated.
+ * String commands. A read fetches the key's row, and a write that ignores the old value is a blind write.
+ * Every other command is an update function (`updates.ts`) that runs at the key's coordinator.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -48,7 +48,10 @@ function get(call: Call): void {
   readString(call, (value) => call.reply(value ?? null));
 }
 
-/** GET where the row is at hand: most GETs of a cache. */
+/**
+ * The fast path of GET, for a row that this node can read synchronously. It serves most GETs of a cache
+ * workload.
+ */
 export function getNow(
   context: CommandContext,
   _session: Session,
@@ -62,7 +65,7 @@ export function getNow(
   return row === null ? null : rowValue(row);
 }
 
-/** A plain SET where nobody else has a say: on one node, nearly all. */
+/** The fast path of a plain SET that needs no other node. On a single node it serves nearly all SETs. */
 export function setNow(
   { node }: CommandContext,
   session: Session,
@@ -81,15 +84,18 @@ function strlen(call: Call): void {
   readString(call, (value) => call.reply(value === undefined ? 0 : value.length));
 }
 
-/** What SET and GETEX have after key and value. */
+/** The options of SET and GETEX. */
 interface SetOptions {
-  /** `N`, `X`, `G`, `K` as the update `set` reads them; `P` for PERSIST. */
+  /** `N`, `X`, `G` and `K` as in the `set` update function, and `P` for PERSIST. */
   flags: string;
   unit: ExpireUnit | undefined;
   time: Uint8Array | undefined;
 }
 
-/** Options of SET (`words` `N X G K`) or GETEX (`P`), with Redis' rules on what goes with what. */
+/**
+ * Parses the options of SET (`allowedFlags` is `NXGK`) or GETEX (`P`), and rejects the combinations that
+ * Redis rejects.
+ */
 function setOptionsOf(args: readonly Uint8Array[], from: number, words: string): SetOptions {
   const options: SetOptions = { flags: '', unit: undefined, time: undefined };
   let unitName = '';
@@ -133,7 +139,7 @@ function set(call: Call): void {
   const wall = call.data.wall();
   const expireAt =
     options.time === undefined ? 0 : positiveExpireAt('set', options.time, options.unit!, wall);
-  // One whose time is past is no blind write: what it makes is a delete.
+  // A SET with a past expiry time deletes the key, so it is not a blind write.
   if (options.flags === '' && (expireAt === 0 || expireAt > wall)) {
     writeBody(call, { kind: KIND_STRING, value: args[2]!, expireAt });
     return;
@@ -168,7 +174,10 @@ function getex(call: Call): void {
   }
 }
 
-/** Redis looks for the key before it looks at the time: an error goes along to be said there. */
+/**
+ * Redis looks up the key before it validates the time, so a parse error is passed to the update function,
+ * which reports it.
+ */
 function getexArgs(call: Call, time: Uint8Array, unit: ExpireUnit): Uint8Array[] {
   try {
     return [bytesOf(String(positiveExpireAt('getex', time, unit, call.data.wall())))];
@@ -196,7 +205,7 @@ function mget(call: Call): void {
   );
 }
 
-/** Key and value pairs, each key once with its last value. An odd argument or a large pair ends it. */
+/** Returns the key-value pairs, with the last value for a duplicate key. Throws if a pair is too large. */
 function pairsOf(call: Call): ReadonlyMap<ByteString, Uint8Array> {
   const { args, keys } = call;
   const pairs = new Map<ByteString, Uint8Array>();
@@ -208,7 +217,7 @@ function pairsOf(call: Call): ReadonlyMap<ByteString, Uint8Array> {
   return pairs;
 }
 
-/** Before anything is written: afterwards it would be half done. */
+/** Checks the pair limit before any write, so that the command is not partially applied. */
 function checkPairBytes(call: Call, bytes: number): void {
   const { pairBytesMax } = call.data;
   if (bytes <= pairBytesMax) return;
@@ -241,9 +250,9 @@ function mset(call: Call): void {
 }
 
 /**
- * Within a slot this runs as one program (`src/commands/core/multi-key.ts`). Across slots:
- * all or none, as far as that goes without a transaction: if no key is there, each is set only if it is
- * not there; if another client was quicker with one of them, those set are deleted again.
+ * Within a slot this runs as one transaction (`src/commands/core/multi-key.ts`). Across slots it is not
+ * atomic: if none of the keys exists, each is set with NX, and if another client sets one of them first, the
+ * others are deleted again.
  */
 function msetnx(call: Call): void {
   if (call.args.length % 2 === 0) wrongArity(call);
@@ -304,7 +313,7 @@ function getrange(call: Call): void {
   readString(call, (value) => call.reply(value === undefined ? noBytes : rangeOf(value, from, to)));
 }
 
-/** Both ends included; negative ones count from the end. */
+/** Returns the bytes in `[from, to]`. Negative indices count from the end. */
 function rangeOf(value: Uint8Array, from: number, to: number): Uint8Array {
   if (from < 0 && to < 0 && from > to) return noBytes;
   const start = Math.max(0, from < 0 ? from + value.length : from);
@@ -317,7 +326,7 @@ function setrange(call: Call): void {
   if (offset < 0) refuse(errorOffset);
   const patch = call.args[3]!;
   if (patch.length > 0) {
-    // Refused here, so that no node makes the room for it first.
+    // Reject here, so that no node allocates the value first.
     if (offset + patch.length > STRING_BYTES_MAX) {
       readString(call, () => call.reply(errorStringTooLong), silent(call));
       return;

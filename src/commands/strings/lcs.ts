@@ -1,6 +1,5 @@
 /**
- * LCS: the longest sequence of bytes that two strings have in common, with gaps, and where it stands in each. Of several as long the one is
- * told that Redis tells.
+ * LCS: the longest common subsequence of two strings, and its positions in each. Ties are broken as in Redis.
  */
 
 import type { CodedError } from '../../base/errors.ts';
@@ -19,9 +18,9 @@ const errorTooLong = errorReply(
 );
 const noBytes = new Uint8Array(0);
 
-/** A part that both have without a gap. */
+/** A common substring. */
 interface Match {
-  /** Where it begins in each. */
+  /** Its offset in each string. */
   readonly a: number;
   readonly b: number;
   readonly length: number;
@@ -49,10 +48,10 @@ function optionsOf(args: readonly Uint8Array[]): Options {
   return options;
 }
 
-/** The matches from the last to the first. */
+/** Returns the matches, from last to first. */
 function matchesOf(a: Uint8Array, b: Uint8Array): Match[] {
   const width = b.length + 1;
-  // How long the sequence is of the first so many bytes of each: below 5793, since a longer one needs more cells.
+  // The LCS length for each pair of prefixes. `cellsMax` keeps it below 5793, so it fits in 16 bits.
   const lengths = new Uint16Array((a.length + 1) * width);
   for (let i = 1; i <= a.length; i++) {
     const byte = a[i - 1]!;

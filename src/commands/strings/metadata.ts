@@ -1,8 +1,8 @@
 /**
- * String commands, as data.
+ * Metadata of the string commands.
  *
- * Names, arities, flags and categories are those of Redis, since tools read them; see `src/commands/core/command.ts` for what
- * each field means.
+ * Names, arities, flags and categories match Redis, because tools read them. The fields are described in
+ * `src/commands/core/command.ts`.
  */
 
 import type { CommandSpec } from '../core/command.ts';

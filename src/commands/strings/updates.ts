@@ -1,10 +1,10 @@
 /**
- * Updates: every command that looks at the old value to make the new one, as a pure function of the key's
- * row, run at the key's coordinator, which may be another node.
+ * Update functions: each read-modify-write command as a pure function of the key's row. It runs at the key's
+ * coordinator, which may be another node.
  *
- * Everything that depends on the asking node (its clock at the time of asking, its options) is among the arguments: times
- * are absolute, options are parsed. The names and the layout of the arguments are part of the protocol between nodes:
- * change them only by adding.
+ * The arguments carry everything that depends on the requesting node: times are absolute, and options are
+ * already parsed. The function names and argument layouts are part of the peer protocol, so they may only be
+ * extended.
  */
 
 import { byteString, bytesOf, equalBytes } from '../../base/bytes.ts';
@@ -38,7 +38,7 @@ function remove(reply: UpdateReply): UpdateResult {
   return { reply, body: BODY_TOMBSTONE };
 }
 
-/** Deletes a key that is absent here: another replica may hold it. */
+/** Deletes a key that is absent here, because another replica may hold it. */
 function removeUnseen(reply: UpdateReply): UpdateResult {
   return { reply, body: BODY_DELETE_UNSEEN };
 }
@@ -47,7 +47,7 @@ function isPast(expireAt: number, context: UpdateContext): boolean {
   return expireAt !== 0 && expireAt <= context.wall;
 }
 
-/** A string, or its delete where its time is already past. */
+/** Writes a string, or deletes the key if the expiry time has passed. */
 function put(reply: UpdateReply, value: Uint8Array, expireAt: number, context: UpdateContext): UpdateResult {
   if (isPast(expireAt, context)) return remove(reply);
   return { reply, body: { kind: KIND_STRING, value, expireAt } };
@@ -62,8 +62,8 @@ function numberOf(arg: Uint8Array | undefined): number {
 }
 
 /**
- * `set value options expireAt`. Options: `N` only if not there, `X` only if there, `G` reply the old
- * value, `K` keep the time of expiry. Replies 1 or null (not set); with `G` the old value or null.
+ * `set value options expireAt`. Options: `N` only if missing, `X` only if present, `G` return the old value,
+ * `K` keep the expiry time. Replies 1, or null if not set; with `G`, the old value or null.
  */
 function set(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
   const options = byteString(args[1]!);
@@ -77,8 +77,8 @@ function set(current: RowBody | undefined, args: Args, context: UpdateContext): 
 }
 
 /**
- * `getex expireAt [error]`. `expireAt` 0 takes the time of expiry away. An error in the arguments is
- * only said if the key is there.
+ * `getex expireAt [error]`. An `expireAt` of 0 removes the expiry. `error` is an argument error, reported
+ * only if the key exists.
  */
 function getex(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
   if (current === undefined)
@@ -96,7 +96,7 @@ function getdel(current: RowBody | undefined): UpdateResult {
   return isOther(current) ? fail(WRONG_TYPE) : remove(current.value);
 }
 
-/** `append value`. Replies the new length. */
+/** `append value`. Replies with the new length. */
 function append(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
   if (isOther(current)) return fail(WRONG_TYPE);
   const old = current?.value;
@@ -109,7 +109,7 @@ function append(current: RowBody | undefined, args: Args, context: UpdateContext
   return put(value.length, value, current!.expireAt, context);
 }
 
-/** `setrange offset value`. Replies the new length. The asking node has checked the offset. */
+/** `setrange offset value`. Replies with the new length. The requesting node has validated the offset. */
 function setrange(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
   if (isOther(current)) return fail(WRONG_TYPE);
   const old = current?.value;
@@ -123,7 +123,7 @@ function setrange(current: RowBody | undefined, args: Args, context: UpdateConte
   return put(value.length, value, current?.expireAt ?? 0, context);
 }
 
-/** `incr delta`: a signed 64-bit integer. Replies the new value. */
+/** `incr delta`, with a signed 64-bit delta. Replies with the new value. */
 function incr(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
   if (isOther(current)) return fail(WRONG_TYPE);
   const old = current === undefined ? 0n : parseInteger64(current.value);
@@ -134,7 +134,7 @@ function incr(current: RowBody | undefined, args: Args, context: UpdateContext):
   return put(value, bytesOf(value.toString()), current?.expireAt ?? 0, context);
 }
 
-/** `incrbyfloat increment`. Replies the new value as text. */
+/** `incrbyfloat increment`. Replies with the new value as text. */
 function incrbyfloat(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
   if (isOther(current)) return fail(WRONG_TYPE);
   const old = current === undefined ? LONG_DOUBLE_ZERO : parseLongDouble(byteString(current.value));
@@ -146,12 +146,12 @@ function incrbyfloat(current: RowBody | undefined, args: Args, context: UpdateCo
   return put(value, value, current?.expireAt ?? 0, context);
 }
 
-/** `del`. Replies 1 if it was there. */
+/** `del`. Replies 1 if the key existed. */
 function del(current: RowBody | undefined): UpdateResult {
   return current === undefined ? removeUnseen(0) : remove(1);
 }
 
-/** `delsame value expireAt`: deletes only what equals a copy taken before. Replies 1 if it did. */
+/** `delsame value expireAt`: deletes the key only if its value and expiry time match. Replies 1 if it did. */
 function delsame(current: RowBody | undefined, args: Args): UpdateResult {
   if (current === undefined) return removeUnseen(0);
   if (current.expireAt !== numberOf(args[1])) return keep(0);
@@ -159,7 +159,9 @@ function delsame(current: RowBody | undefined, args: Args): UpdateResult {
 }
 
 /**
- * Whether the key is still as the context `seen` says; an empty one equals nothing but itself. Options: `X` only if there. A context does not change when a value expires, so who saw a value says that too.
+ * Returns true if the key's causal context still equals `seen`. An empty context matches only by identity.
+ * The option `X` also requires the key to exist: expiry does not change the context, so a client that read a
+ * value passes it.
  */
 function isAsSeen(
   current: RowBody | undefined,
@@ -174,20 +176,20 @@ function isAsSeen(
 
 /**
  * `putmatch context value expireAt [options]`: compare-and-set by causal context. Replies 1, or 0 if the key
- * changed. Options: `X`.
+ * has changed. Accepts the option `X`.
  */
 function putmatch(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
   if (!isAsSeen(current, args[0]!, args[3], context)) return keep(0);
   return { ...put(1, args[1]!, numberOf(args[2]), context), isNew: true };
 }
 
-/** `delmatch context [options]`: the same for a delete. */
+/** `delmatch context [options]`: like `putmatch`, but deletes the key. */
 function delmatch(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
   if (!isAsSeen(current, args[0]!, args[1], context)) return keep(0);
   return current === undefined ? keep(1) : remove(1);
 }
 
-/** `expire expireAt conditions`: any of `NX XX GT LT`. Replies 1 if it was set. */
+/** `expire expireAt conditions`, with any of `NX XX GT LT`. Replies 1 if the expiry was set. */
 function expire(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
   const at = numberOf(args[0]);
   if (current === undefined) return at <= context.wall && args[1]!.length === 0 ? removeUnseen(0) : keep(0);
@@ -201,13 +203,13 @@ function expire(current: RowBody | undefined, args: Args, context: UpdateContext
   return { reply: 1, body: { kind: current.kind, value: current.value, expireAt: at } };
 }
 
-/** `persist`. Replies 1 if there was a time of expiry. */
+/** `persist`. Replies 1 if the key had an expiry time. */
 function persist(current: RowBody | undefined): UpdateResult {
   if (current === undefined || current.expireAt === 0) return keep(0);
   return { reply: 1, body: { kind: current.kind, value: current.value, expireAt: 0 } };
 }
 
-/** All of them by name: what a node is made with (`NodeOptions.updates`). */
+/** All update functions by name, for `NodeOptions.updates`. */
 export const UPDATES: ReadonlyMap<string, UpdateFunction> = new Map<string, UpdateFunction>([
   ['set', set],
   ['getex', getex],
