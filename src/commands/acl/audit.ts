@@ -1,11 +1,12 @@
 /**
- * The audit log: who did what, in the log of the node that they asked. Always names, never values or passwords.
+ * The audit log: records which user ran which command, in the log of the node that received it. It contains
+ * names, never values or passwords.
  *
- * | `log.audit` | is told |
+ * | `log.audit` | Records |
  * |-------------|---------|
- * | `changes`   | what changes users, policies, members, settings and functions, or drops all keys; wrong passwords |
- * | `writes`    | that, and every command that writes keys |
- * | `all`       | that, and every command that reads them |
+ * | `changes`   | changes to users, policies, members, settings and functions; FLUSHALL and FLUSHDB; failed logins |
+ * | `writes`    | the above, and every command that writes keys |
+ * | `all`       | the above, and every command that reads keys |
  */
 
 import { byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
@@ -17,7 +18,7 @@ import { keysOf } from '../core/key-specs.ts';
 export const AUDIT_LEVELS = ['off', 'changes', 'writes', 'all'] as const;
 export type AuditLevel = (typeof AUDIT_LEVELS)[number];
 
-/** What is told of at every level but `off`. */
+/** Commands that are audited at every level except `off`. */
 const changing: ReadonlySet<string> = new Set([
   ...['acl|setuser', 'acl|deluser', 'dure.policy|set', 'dure.policy|unset', 'config|set', 'client|kill'],
   ...['flushall', 'flushdb', 'function|load', 'function|delete', 'function|flush', 'function|restore'],
@@ -31,12 +32,12 @@ function shown(text: string): string {
   return whole.length > letterMax ? `${whole.slice(0, letterMax)}…` : whole;
 }
 
-/** A rule with what follows the sign of a password left out, spaces and all. */
+/** Redacts everything after a password prefix (`>`, `<`, `#`, `!`) in a rule, including spaces. */
 function withoutPassword(rule: string): string {
   return rule.replace(/(^|[ (])([><#!]).*$/s, '$1$2***');
 }
 
-/** What it was done to, and how, as far as that is no secret. */
+/** Returns the command's targets and options for the log entry, without secrets. */
 function detailOf(
   { fullName, spec }: Command,
   args: readonly Uint8Array[],
@@ -46,7 +47,7 @@ function detailOf(
   const words = args.slice(2).map((arg) => byteString(arg));
   switch (fullName) {
     case 'acl|setuser':
-      // What was not taken may be a password without its sign.
+      // A rejected rule may be a password that lacks its prefix, so log only the username.
       return isDone
         ? words.map((word, at) => (at === 0 ? word : withoutPassword(word))).join(' ')
         : words[0]!;
@@ -74,7 +75,7 @@ export class Audit implements AuditLog {
     this.#level = level;
   }
 
-  /** Commands that use keys are told of: none may be answered by a short cut. */
+  /** True if key commands are audited. They must then not take a fast path that bypasses the audit log. */
   get isOfKeys(): boolean {
     return this.#level === 'writes' || this.#level === 'all';
   }
@@ -86,7 +87,7 @@ export class Audit implements AuditLog {
     return this.#level === 'all' || flags.has('write') || spec.group === 'scripting';
   }
 
-  /** A command was answered. @param args its name first */
+  /** Records a completed command. @param args including the command name */
   note(asker: Asker, command: Command, args: readonly Uint8Array[], reply: RespValue | undefined): void {
     if (!this.hears(command)) return;
     const hasArguments = args.length >= Math.abs(command.spec.arity);
@@ -96,12 +97,12 @@ export class Audit implements AuditLog {
     this.tell(asker, command.fullName, detail, outcome);
   }
 
-  /** @param outcome `done`, or the code of an error */
+  /** Writes an audit entry. @param outcome `done`, or the error code */
   tell({ user, from }: Asker, action: string, detail: string, outcome: string): void {
     if (this.#level === 'off') return;
     this.#log!.write('info', 'audit', { user: shown(user), from, action, detail, outcome });
   }
 }
 
-/** Tells nobody anything. */
+/** An audit log that records nothing. */
 export const AUDIT_OFF: Audit = new Audit();

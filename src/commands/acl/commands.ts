@@ -1,6 +1,6 @@
 /**
- * ACL: who the users are and what they may do, as Redis 7.2 has it. What is set here holds on all nodes and is kept over
- * restarts (`user-registry.ts`).
+ * The ACL subcommands, compatible with Redis 7.2. Changes apply to all nodes and persist across restarts
+ * (`user-registry.ts`).
  */
 
 import { type ByteString, byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
@@ -21,14 +21,14 @@ const passwordBits = 256;
 const passwordBitsMax = 4096;
 const deniedShown = 10;
 
-/** In the order in which Redis lists them. */
+/** ACL categories, in the order that Redis lists them. */
 const categoryNames = [
   ...['keyspace', 'read', 'write', 'set', 'sortedset', 'list', 'hash', 'string', 'bitmap', 'hyperloglog'],
   ...['geo', 'stream', 'pubsub', 'admin', 'fast', 'slow', 'blocking', 'dangerous', 'connection'],
   ...['transaction', 'scripting'],
 ];
 
-/** The categories that commands are in, or the commands of one. */
+/** ACL CAT: lists the categories, or the commands in one category. */
 function categories({ args, context }: Call): RespValue {
   if (args.length === 2) return categoryNames;
   const wanted = byteString(args[2]!).toLowerCase();
@@ -59,7 +59,7 @@ function fieldsOf({ commands, keys, channels }: Selector): [RespValue, RespValue
   ];
 }
 
-/** Of a user who was changed at two nodes at the same time, the rules that were set last. */
+/** ACL GETUSER. If the user was changed concurrently on two nodes, returns the most recent rules. */
 function rightsOf(call: Call): RespValue {
   const rules = call.context.users.find(call.text(2))?.rules.at(-1);
   if (rules === undefined) return null;
@@ -88,7 +88,7 @@ function mayGive({ args, context }: Call): RespValue {
   return denial === undefined ? OK : wordsOfDenial(denial, account.name, true);
 }
 
-/** Keys are named in it: who may not read all of them is told of their own refusals. */
+/** ACL LOG. Entries contain key names, so a user who may not read all keys sees only their own denials. */
 function denied(call: Call): RespValue {
   const { args, context, node, session } = call;
   const { denials } = context.scripts;
@@ -100,7 +100,10 @@ function denied(call: Call): RespValue {
   return denials.last(Math.max(0, count), node.wall(), mayReadAll(call) ? undefined : session.account.name);
 }
 
-/** Gives the reply when a change has come as far as it does; nodes that were not reached are named. */
+/**
+ * Returns a callback that replies once a change has propagated. The reply names any nodes that were not
+ * reached.
+ */
 function answer(call: Call, reply: RespValue): (error?: CodedError, change?: PolicyChange) => void {
   return (error, change) => {
     if (error !== undefined || change === undefined) {
@@ -145,6 +148,6 @@ export const ACL_HANDLERS: HandlerTable = {
   'acl|log': answering(denied),
   'acl|setuser': set,
   'acl|deluser': drop,
-  // What is set is kept.
+  // A no-op: users are persisted when they are changed.
   'acl|save': answering(() => OK),
 };

@@ -1,12 +1,13 @@
 /**
- * What was refused to users lately, for ACL LOG: of this node. Refusals of the same thing within a minute are one entry.
+ * The recent permission denials on this node, for ACL LOG. Identical denials within a minute are merged into
+ * one entry.
  */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import { DoubleReply, MapReply, type RespValue } from '../../resp/value.ts';
 import type { Denial } from '../../users/permissions.ts';
 
-/** Where it was refused: by itself, in a transaction, in a script. */
+/** Where the denial occurred: in a standalone command, a MULTI/EXEC transaction or a script. */
 export type DenialContext = 'toplevel' | 'multi' | 'lua';
 
 export interface Refusal extends Denial {
@@ -26,19 +27,19 @@ interface Entry extends Refusal {
 
 const entriesMax = 128;
 const groupedMs = 60_000;
-/** Entries that are looked through for the same refusal. */
+/** Number of recent entries searched for an identical denial. */
 const lookedAt = 10;
-/** Of a key or channel no more is kept. */
+/** Key and channel names are truncated to this length. */
 const objectBytesMax = 1024;
 
 export class DenialLog {
-  /** The last first. */
+  /** Newest first. */
   #entries: Entry[] = [];
   #next = 0;
-  /** Refusals since start, for INFO and metrics. */
+  /** Denials since startup, for INFO and metrics. */
   readonly counts: Record<Denial['reason'], number> = { command: 0, key: 0, channel: 0, auth: 0 };
 
-  /** @param wall milliseconds */
+  /** Records a denial. @param wall wall-clock time in milliseconds */
   note({ reason, object: whole, context, user, client }: Refusal, wall: number): void {
     this.counts[reason]++;
     const object = whole.slice(0, objectBytesMax);
@@ -61,7 +62,7 @@ export class DenialLog {
     this.#entries = [known, ...this.#entries.filter((entry) => entry !== known)];
   }
 
-  /** @param user whose refusals alone are told; those of all if left out */
+  /** Returns the newest entries. @param user if given, only this user's denials are returned */
   last(count: number, wall: number, user?: ByteString): readonly RespValue[] {
     const told = this.#entries.filter((entry) => user === undefined || entry.user === user);
     return told.slice(0, count).map(

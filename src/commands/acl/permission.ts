@@ -1,8 +1,8 @@
 /**
- * Permission: what users want to do, put to their rights (`src/users/permissions.ts`).
+ * Checks commands against a user's permissions (`src/users/permissions.ts`).
  *
- * A command is asked about with its own arguments. Where others stand in it (the steps of a transaction), these are asked
- * about too.
+ * A command is checked together with its arguments. Nested commands, such as the steps of DURE.TRANSACT, are
+ * checked too.
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
@@ -31,7 +31,7 @@ import type { DenialContext } from './denial-log.ts';
 
 const noBytes = new Uint8Array(0);
 
-/** What the steps of a transaction would be as commands. */
+/** The command whose permissions apply to each DURE.TRANSACT step. */
 const commandOfStep: Readonly<Record<Exclude<Step['word'], 'COMMAND'>, string>> = {
   EXISTS: 'exists',
   ABSENT: 'exists',
@@ -44,7 +44,7 @@ const commandOfStep: Readonly<Record<Exclude<Step['word'], 'COMMAND'>, string>> 
   INCRBY: 'incrby',
 };
 
-/** @param key as whoever asks calls it, whatever database it is in */
+/** Returns the access request for one step. @param key as the client names it, without the database prefix */
 export function askedByStep(
   table: CommandLookup,
   { word, argument }: Omit<Step, 'key'>,
@@ -57,7 +57,7 @@ export function askedByStep(
   return { command, args, keys: keysOf(command, args) };
 }
 
-/** All that a command asks for. The number of its arguments must fit its arity. */
+/** Returns all access requests that a command implies. The argument count must match its arity. */
 export function askedBy(table: CommandLookup, args: readonly Uint8Array[]): readonly Asked[] {
   const named = table.find(args[0]!)!;
   const command = (args.length > 1 ? findSubcommand(named, args[1]!) : undefined) ?? named;
@@ -88,12 +88,12 @@ export function firstDenial(rights: Rights, asked: readonly Asked[]): Denial | u
   return undefined;
 }
 
-/** Whether a call may be carried out now. */
+/** Returns true if the user's current permissions allow the call. */
 export function isPermitted(call: Call): boolean {
   return denialOfCall(call) === undefined;
 }
 
-/** Notes for ACL LOG that something was refused. */
+/** Records a denial for ACL LOG. */
 export function noteDenial(
   { context, node, session }: Pick<Call, 'context' | 'node' | 'session'>,
   denial: Denial,
@@ -104,7 +104,7 @@ export function noteDenial(
   context.scripts.denials.note({ ...denial, context: where, user, client }, node.wall());
 }
 
-/** Why a call is refused to its user; undefined if it is not. */
+/** Returns the NOPERM error for a call and logs the denial, or returns undefined if the call is allowed. */
 export function refusalByRights(call: Call): ErrorReply | undefined {
   const denial = denialOfCall(call);
   if (denial === undefined) return undefined;
@@ -120,7 +120,7 @@ const reasonsOfExec: Readonly<Record<Denial['reason'], string>> = {
   auth: 'no permission',
 };
 
-/** The same for a command that was queued when they still might. */
+/** Checks a queued command again at EXEC, because permissions may have changed since it was queued. */
 export function refusalInTransaction(exec: Call, args: readonly Uint8Array[]): ErrorReply | undefined {
   const { rights } = exec.session.account;
   const denial = rights === undefined ? undefined : firstDenial(rights, askedBy(exec.context.table, args));
@@ -132,7 +132,10 @@ export function refusalInTransaction(exec: Call, args: readonly Uint8Array[]): E
   );
 }
 
-/** The same for a command that a script calls. @param session gives a stand-in for the caller's connection, which may be at another node */
+/**
+ * Checks a command that a script calls.
+ * @param session returns a placeholder for the caller's connection, which may be on another node
+ */
 export function refusalInScript(
   { table, scripts }: Pick<CommandContext, 'table' | 'scripts'>,
   { name, rights }: Account,
@@ -164,7 +167,7 @@ export function isPermittedInScript(
   return rights.denialOf({ command, args, keys: givenKeys }) === undefined;
 }
 
-/** Whether a call may read keys that it does not name. */
+/** Returns true if the call may read keys that it does not name. */
 export function mayReadAll({ session, command, args }: Call): boolean {
   const { rights } = session.account;
   return rights === undefined || rights.readsAllKeys({ command, args });

@@ -1,11 +1,12 @@
 /**
- * The users of the cluster, as this node knows them.
+ * This node's view of the cluster's users.
  *
- * They are notes that all nodes have (`NodeApi.changeVersions`): one a user, so that what is said of one does not touch
- * another, and taking a right away is not lost to a grant made at the same time. Connections hold their `Account`, which
- * is changed in place when a note comes: from the next command on it counts.
+ * Each user is one cluster metadata entry, replicated to all nodes (`NodeApi.changeVersions`). Changes to
+ * different users therefore never conflict, and an entry keeps concurrent versions, so a concurrent grant
+ * cannot undo a revocation. Connections hold a reference to their `Account`, which is updated in place when
+ * its entry changes. The change takes effect with the next command.
  *
- * The default user is there before anybody says so, with all rights and the password of the configuration.
+ * The default user exists without an entry. It has all permissions and the configured password.
  */
 
 import { type ByteString, bytesOf, equalBytes, utf8Text } from '../../base/bytes.ts';
@@ -24,9 +25,9 @@ import { errorReply } from '../core/error-replies.ts';
 import type { ServerFacts } from '../core/server-context.ts';
 import type { Session } from '../core/session.ts';
 
-/** The notes that are users have names that begin so. */
+/** Name prefix of the metadata entries that hold users. */
 const notePrefix: ByteString = '+user ';
-/** What fits into the name of a note. */
+/** The longest username that fits in the name of a metadata entry. */
 const nameBytesMax = 240;
 
 const errorSpaces = errorReply("ERR Usernames can't contain spaces or null characters");
@@ -43,11 +44,11 @@ export interface UserBookParts {
 export class UserBook {
   readonly #parts: UserBookParts;
   readonly #accounts: Map<ByteString, Account> = new Map();
-  /** As they were read last. */
+  /** The user entries as last applied. */
   readonly #notes: Map<ByteString, Uint8Array> = new Map();
-  /** Whoever says no name. */
+  /** The user of connections that give no username. */
   readonly default: Account;
-  /** Every check of a password that a client sent goes through it. */
+  /** Rate-limits every check of a password sent by a client. */
   readonly throttle: LoginThrottle;
 
   constructor(parts: UserBookParts) {
@@ -65,7 +66,7 @@ export class UserBook {
     return UserRules.ofDefault(this.#parts.table, this.#parts.facts);
   }
 
-  /** By name. */
+  /** Returns all accounts, sorted by name. */
   all(): readonly Account[] {
     return [...this.#accounts.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
   }
@@ -74,18 +75,18 @@ export class UserBook {
     return this.#accounts.get(name);
   }
 
-  /** Who this is; undefined for a wrong name or password, or one who is switched off. */
+  /** Returns the account, or undefined if the name or password is wrong or the user is disabled. */
   authenticate(name: ByteString, password: Uint8Array): Account | undefined {
     const account = this.find(name);
     return account?.accepts(password) === true ? account : undefined;
   }
 
-  /** The digest of names and passwords for a `LoginAttempt`. */
+  /** Returns the digest of usernames and passwords for a `LoginAttempt`. */
   digestOf(credentials: readonly Uint8Array[]): string {
     return this.#parts.facts.sha256(packWords(credentials));
   }
 
-  // What other nodes say, or this one.
+  // Applies the current cluster metadata, after a local or remote change.
 
   #use(notes: ReadonlyMap<ByteString, Uint8Array>): void {
     for (const [key, note] of notes) {
@@ -115,13 +116,13 @@ export class UserBook {
     for (const session of this.#sessionsOf(account)) cutIfDeaf(session);
   }
 
-  /** None if one of the versions says that they were deleted. */
+  /** Returns the rules of all concurrent versions, or none if any version is a deletion. */
   #rulesOf(versions: readonly Uint8Array[]): readonly UserRules[] {
     if (versions.some(({ length }) => length === 0)) return [];
     return versions.flatMap((version) => this.#rulesIn(version));
   }
 
-  /** What cannot be read says nothing of what they may do: so that is nothing. */
+  /** Decodes one version. A version that cannot be decoded grants no permissions. */
   #rulesIn(version: Uint8Array): readonly UserRules[] {
     const { table, facts } = this.#parts;
     try {
@@ -132,7 +133,7 @@ export class UserBook {
     }
   }
 
-  /** They were deleted: their connections end. */
+  /** Removes a deleted user and closes their connections. The default user is reset instead. */
   #drop(name: ByteString): void {
     const account = this.#accounts.get(name);
     if (account === undefined) return;
@@ -155,8 +156,9 @@ export class UserBook {
   // Changes.
 
   /**
-   * ACL SETUSER. @param words its rules
-   * @throws CommandError where they are none
+   * ACL SETUSER.
+   * @param tokens the rules to apply
+   * @throws CommandError if the name or a rule is invalid
    */
   set(name: ByteString, words: readonly ByteString[], done: PolicyDone): void {
     if (hasSpaces(name)) refuse(errorSpaces);
@@ -184,7 +186,7 @@ export class UserBook {
     this.#parts.node.changeVersions(new Map([[notePrefix + name, change]]), done);
   }
 
-  /** ACL DELUSER. @returns how many there are of these */
+  /** ACL DELUSER. @returns how many of the named users existed */
   delete(names: readonly ByteString[], done: PolicyDone): number {
     if (names.includes(DEFAULT_USER)) refuse(errorDefault);
     const known = new Set(names.filter((name) => this.#accounts.has(name)));
@@ -202,7 +204,7 @@ function shown(text: ByteString): string {
   return utf8Text(bytesOf(text));
 }
 
-/** Who listens to a channel that they may not hear any more is sent away, as Redis does it. */
+/** Disconnects a client that is subscribed to a channel it may no longer access, as Redis does. */
 function cutIfDeaf(session: Session): void {
   const { listener, account } = session;
   const { rights } = account;

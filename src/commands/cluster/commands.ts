@@ -1,11 +1,11 @@
 /**
- * CLUSTER: the ring, told the way Redis Cluster tells it, so that cluster-aware clients go straight to a
- * node that holds the key.
+ * CLUSTER: presents the ring in Redis Cluster's terms, so that cluster-aware clients connect directly to a
+ * replica of the key.
  *
- * Redis knows a master and its replicas for a range of slots; Dure knows a
- * preference list. So the first *live* node of the list is shown as the master of the slots, the other live
- * ones as replicas, and a node is master for some slots and replica for others. That is only advice: any
- * node serves any key, and MOVED and ASK are sent only by a node that serves no more (`src/commands/core/redirect.ts`).
+ * Redis has a master and its replicas for each slot range, whereas Dure has a preference list. The first
+ * *live* node of the list is reported as the master and the other live nodes as replicas, so a node is the
+ * master of some slots and a replica of others. The map is only a routing hint: any node serves any key, and
+ * only a draining or decommissioned node sends ASK or MOVED (`src/commands/core/redirect.ts`).
  */
 
 import { bytesOf, utf8Text } from '../../base/bytes.ts';
@@ -22,17 +22,19 @@ import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { asksAnotherForKeys, isGlide, noteSlotMap } from './glide.ts';
 
-/** Other names and addresses of a node: a map in RESP3, an array in RESP2. There are none. */
+/** A node's additional names and addresses (a map in RESP3, an array in RESP2). Always empty. */
 const noMetadata = new MapReply([]);
 
-/** Slots `from` to `to`, both included, and who serves them, best first. */
+/** Slots `from` to `to` inclusive, and the nodes that serve them, in order of preference. */
 interface SlotRange {
   readonly from: number;
   readonly to: number;
   readonly nodes: readonly MemberView[];
 }
 
-/** Whom to show for a partition: those of its replicas that live and take Redis clients, if there are any. */
+/**
+ * Returns the nodes to advertise for a partition: its live replicas that have a Redis port, if there are any.
+ */
 function servingOf(
   listed: readonly MemberView[],
   members: ReadonlyMap<string, MemberView>,
@@ -41,38 +43,44 @@ function servingOf(
   const live = withPort.filter((member) => member.live);
   if (live.length > 0) return live;
   if (withPort.length > 0) return withPort;
-  // Embedded replicas that have no such port are reached through any node that has one.
+  // Embedded replicas without a Redis port are reached through any node that has one.
   const others = [...members.values()].filter((member) => member.live && member.respPort > 0);
   return others.length > 0 ? others : listed;
 }
 
-/** The members as clients are to see them: one that drains sends them away, as if it did not live. */
+/**
+ * Returns the members as advertised to clients. A draining node reports itself as down, so that clients move
+ * away.
+ */
 function membersShown({ node, context }: Call): readonly MemberView[] {
   const members = node.members();
   if (!context.facts.isDraining) return members;
   return members.map((member) => (member.id === node.id ? { ...member, live: false } : member));
 }
 
-/** The node that is shown as master of a slot. */
+/** Returns the node that is advertised as the master of a slot. */
 export function primaryOf(call: Call, slot: number): NodeId | undefined {
   const members = new Map(membersShown(call).map((member) => [member.id, member]));
   const listed = call.node.table.preferenceList(slot).flatMap((id) => members.get(id) ?? []);
   return servingOf(listed, members)[0]?.id;
 }
 
-/** Whether DBSIZE, KEYS and SCAN must answer as if this node had no keys (`glide.ts`). */
+/** Returns true if DBSIZE, KEYS and SCAN must reply as if this node had no keys (`glide.ts`). */
 export function isKeylessFor(call: Call): boolean {
   return isGlide(call.session) && asksAnotherForKeys(call, primaryOf(call, 0) === call.node.id);
 }
 
-/** What was told last, and of which ring: cluster clients ask every few seconds, and all of them after a failure. */
+/**
+ * The cached slot map and the ring it was built from. Cluster clients poll it every few seconds, and all at
+ * once after a failure.
+ */
 interface Told {
   readonly table: Table;
   readonly members: string;
   readonly ranges: readonly SlotRange[];
-  /** The answer to CLUSTER SLOTS. */
+  /** The reply to CLUSTER SLOTS. */
   readonly slots: readonly RespValue[];
-  /** The same without replicas; made on first use. */
+  /** The same reply without replicas, built on first use. */
   primaries?: readonly RespValue[];
 }
 const toldBy: WeakMap<NodeApi, Told> = new WeakMap();
@@ -109,7 +117,7 @@ function slotsReply({ from, to, nodes }: SlotRange): RespValue {
   return [from, to, ...shown];
 }
 
-/** The whole ring in as few ranges as there can be: neighbours with equal lists are one. */
+/** Returns the slot ranges of the ring, merging adjacent partitions that are served by the same nodes. */
 function rangesOf(table: Table, shown: readonly MemberView[]): readonly SlotRange[] {
   const members = new Map(shown.map((member) => [member.id, member]));
   const ranges: SlotRange[] = [];
@@ -128,7 +136,7 @@ function rangesOf(table: Table, shown: readonly MemberView[]): readonly SlotRang
   return ranges;
 }
 
-/** A shard is what has one list: its slots, and its nodes, the first of them master. */
+/** CLUSTER SHARDS. Slots with the same node list form a shard, whose first node is the master. */
 function shards(call: Call): void {
   const shardsByIds = new Map<string, { readonly slots: number[]; readonly nodes: readonly MemberView[] }>();
   for (const { from, to, nodes } of toldOf(call).ranges) {
@@ -160,7 +168,10 @@ function shardNode(member: MemberView, index: number): MapReply {
   ]);
 }
 
-/** A line a member: `id host:port@cport flags master ping-sent pong-received epoch link slots…`. */
+/**
+ * CLUSTER NODES. One line per member: `id host:port@cport flags master ping-sent pong-received epoch link
+ * slots…`.
+ */
 function nodes(call: Call): void {
   const { node } = call;
   const slotsOf = new Map<string, string[]>();
@@ -187,8 +198,8 @@ function nodes(call: Call): void {
 }
 
 /**
- * `cluster_state` is `fail` when no slot has a quorum. Clients that wait for `ok` would otherwise stay
- * away from the slots that are served, because others are not.
+ * CLUSTER INFO. `cluster_state` is `fail` only if no slot has a quorum. Otherwise clients that wait for `ok`
+ * would avoid the available slots because others are unavailable.
  */
 function info(call: Call): void {
   const { node } = call;
@@ -211,14 +222,14 @@ function info(call: Call): void {
   call.reply(new VerbatimReply(fields.map(([name, value]) => `${name}:${value}\r\n`).join('')));
 }
 
-/** The member with an id of CLUSTER NODES. */
+/** Returns the member whose CLUSTER NODES id is the command's argument. */
 function memberNamed(call: Call): MemberView {
   const id = call.text(2);
   const found = call.node.members().find((member) => nodeIdHex(member.id) === id);
   return found ?? refuse(errorReply(`ERR Unknown node ${utf8Text(call.args[2]!)}`));
 }
 
-/** No node has replicas of its own. */
+/** CLUSTER REPLICAS. Always empty, because every node is reported as a master. */
 function replicas(call: Call): void {
   memberNamed(call);
   call.reply([]);
@@ -244,7 +255,7 @@ export const CLUSTER_HANDLERS: HandlerTable = {
   'cluster|nodes': nodes,
   'cluster|info': info,
   'cluster|myid': (call) => call.reply(call.node.idHex),
-  // A node is its own shard: it is the primary of its slots, and no two are primaries of the same.
+  // Each node is its own shard: every slot has exactly one primary.
   'cluster|myshardid': (call) => call.reply(call.node.idHex),
   'cluster|keyslot': (call) => call.reply(slotOf(call.text(2))),
 };

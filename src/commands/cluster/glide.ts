@@ -19,10 +19,10 @@ const managementName = 'glide_management_connection';
 
 /** Connections that asked for the role of the node, as the standalone client does when it first connects. */
 const standalone: WeakSet<Session> = new WeakSet();
-/** For each connection, whether the last slot map that it got had this node as the primary of slot 0. */
+/** For each connection, whether the last slot map it received had this node as the primary of slot 0. */
 const toldFirst: WeakMap<Session, boolean> = new WeakMap();
 
-/** `GlideJS`, `GlidePy`, `GlideJava(tag)`, … */
+/** Returns true for the library names `GlideJS`, `GlidePy`, `GlideJava(tag)` and so on. */
 export function isGlide({ libraryName }: Session): boolean {
   return libraryName.startsWith('Glide');
 }
@@ -37,8 +37,8 @@ export function noteSlotMap(session: Session, isFirstPrimary: boolean): void {
 }
 
 /**
- * Whether the client gets the keys of the cluster from another node, and adds the reply of this one to them.
- * @param isFirstPrimary whether this node is the primary of slot 0 now
+ * Returns true if the client gets the cluster's keys from another node, and adds this node's reply to them.
+ * @param isFirstPrimary whether this node is currently the primary of slot 0
  */
 export function asksAnotherForKeys({ session, context }: Call, isFirstPrimary: boolean): boolean {
   if (standalone.has(session)) return false;

@@ -24,14 +24,14 @@ import { partitionsWithoutQuorum } from '../../node/status/reach.ts';
 import { programOf } from '../connection/client-application.ts';
 import type { CommandContext } from '../core/command.ts';
 
-/** How often `SentinelEvents.tick` should be called, milliseconds. */
+/** How often `SentinelEvents.tick` should be called, in milliseconds. */
 export const SENTINEL_TICK_MS = 50;
 
 const channel = '+switch-master';
 
 /**
- * A member is announced as lost after it has not been live for this long, milliseconds. A connection that breaks and is
- * opened again moves no client, and a node that is cut off has lost all its peers by then, not only the first.
+ * A member is announced as lost after it has been down for this long. The delay keeps a brief reconnect from
+ * moving clients, and gives an isolated node time to lose all its peers, not only the first.
  */
 const settleMs = 500;
 
@@ -41,7 +41,7 @@ const drainingMark: Subscriber = { take: () => {} };
 
 type Sources = Pick<CommandContext, 'node' | 'facts'>;
 
-/** Members with a Redis port that are live and do not drain. */
+/** Returns the members that have a Redis port, are live and are not draining. */
 function available({ node, facts }: Sources): MemberView[] {
   const draining = node.pubsub.subscribedNodes(drainingTopic);
   return node.members().filter(({ id, respPort, live }) => {
@@ -49,7 +49,10 @@ function available({ node, facts }: Sources): MemberView[] {
   });
 }
 
-/** The member that clients are sent to when theirs is gone; the same at all nodes that have the same view. */
+/**
+ * Returns the member that clients are sent to when their node is gone. Nodes with the same view choose the
+ * same member.
+ */
 export function successorOf(sources: Sources): MemberView | undefined {
   return available(sources).sort((a, b) => (a.id < b.id ? -1 : 1))[0];
 }
@@ -96,8 +99,9 @@ export class SentinelEvents {
   }
 
   /**
-   * Closes the data connections of the clients that were sent away, as a Sentinel does at a former master. The pool of
-   * Jedis keeps a connection that was in use during the switch, and would get refusals on it for as long as this node runs.
+   * Closes the data connections of redirected clients, as a Sentinel does on a former master. Jedis's pool
+   * keeps a connection that was in use during the switch, and would get errors on it for as long as this node
+   * runs.
    */
   #disconnect(): void {
     this.#shouldDisconnect = false;
@@ -109,7 +113,7 @@ export class SentinelEvents {
       if (told.has(programOf(session)) && !session.listener?.size) session.link.close('after-replies');
   }
 
-  /** To local subscribers only: the view of this node must not reach the clients of others. */
+  /** Delivers to local subscribers only: this node's view must not reach the clients of other nodes. */
   #deliver(text: string): void {
     const payload = bytesOf(text);
     for (const { listener } of this.#sources.facts.sessions()) {

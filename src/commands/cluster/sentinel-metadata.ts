@@ -1,5 +1,5 @@
 /**
- * Sentinel commands, as data: what plain clients ask to find a node that lives. See `sentinel.ts`.
+ * Metadata of the Sentinel commands, which non-cluster clients use to find a live node. See `sentinel.ts`.
  */
 
 import type { CommandSpec } from '../core/command.ts';

@@ -1,11 +1,11 @@
 /**
- * SENTINEL: the questions by which plain clients of Redis find the one node that takes writes, when the one they
- * had is gone.
+ * SENTINEL: the discovery commands that non-cluster Redis clients use to find the master after losing their
+ * connection.
  *
- * Here every node takes writes, and there is nothing to watch or to fail over. So the node that is asked names
- * itself: it is alive, for it answers. A client that loses its node asks the next one it knows, which SENTINEL
- * SENTINELS told it, and goes on there at once. The name to ask for is that of the cluster. Clients that do not ask
- * again by themselves are notified by `sentinel-events.ts`.
+ * Every Dure node accepts writes, so there is nothing to monitor or fail over, and each node reports itself
+ * as the master. A client that loses its node asks the next one it learned from SENTINEL SENTINELS, and
+ * continues there immediately. The master name is the cluster name. Clients that do not ask again on their
+ * own are notified by `sentinel-events.ts`.
  */
 
 import type { MemberView } from '../../node/api/api.ts';
@@ -19,19 +19,21 @@ import { successorOf } from './sentinel-events.ts';
 
 const errorName = errorReply('ERR No such master with that name');
 
-/** Members that clients of Redis can connect to, this node among them. */
+/** Returns the members that have a Redis port, including this node. */
 function reachable({ node }: Call): readonly MemberView[] {
   return node.members().filter(({ respPort }) => respPort > 0);
 }
 
-/** This node, or another one while it sends its clients away. */
+/** Returns this node, or its successor while this node is draining. */
 function master(call: Call): MemberView | undefined {
   const own = reachable(call).find(({ id }) => id === call.node.id);
   if (own !== undefined && !call.context.facts.isDraining) return own;
   return successorOf(call.context);
 }
 
-/** The fields of Redis that have a meaning here; numbers are text, as there. */
+/**
+ * Builds an instance description with the Redis fields that apply to Dure. Numbers are strings, as in Redis.
+ */
 function instance(
   member: MemberView,
   name: string,
@@ -65,7 +67,7 @@ function masterInstance(call: Call): MapReply | undefined {
   });
 }
 
-/** Answers for the cluster if the second argument is its name. */
+/** Wraps a handler with a check that the master name argument is the cluster name. */
 function named(answer: (call: Call) => RespValue): (call: Call) => void {
   return (call) => {
     if (call.text(2) !== call.node.clusterName) refuse(errorName);
@@ -96,7 +98,7 @@ export const SENTINEL_HANDLERS: HandlerTable = {
   'sentinel|masters': (call) => call.reply([masterInstance(call) ?? []].flat()),
   'sentinel|master': named((call) => masterInstance(call) ?? refuse(errorName)),
   'sentinel|sentinels': named(others),
-  // Clients read from the master what they find no replica for.
+  // Clients that find no replica read from the master.
   'sentinel|replicas': named(() => []),
   'sentinel|slaves': named(() => []),
   'sentinel|ckquorum': named(quorum),

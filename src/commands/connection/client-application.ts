@@ -1,8 +1,8 @@
-/** Groups connections by the program that opened them, as far as a server can tell. */
+/** Groups connections by the application that opened them, as far as a server can tell. */
 
 import type { Session } from '../core/session.ts';
 
-/** Equal for connections from the same host that name the same client library. */
+/** Returns an id that is equal for connections from the same host with the same client library name. */
 export function programOf({ address, libraryName }: Session): string {
   return `${address.slice(0, address.lastIndexOf(':'))} ${libraryName}`;
 }

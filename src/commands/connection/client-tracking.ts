@@ -1,6 +1,4 @@
-/**
- * CLIENT TRACKING, CACHING, TRACKINGINFO and GETREDIR: a connection asks to be told when what it read is old.
- */
+/** CLIENT TRACKING, CACHING, TRACKINGINFO and GETREDIR: invalidation messages for client-side caching. */
 
 import { type ByteString, byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
 import { type ErrorReply, MapReply, OK, type RespValue, SetReply } from '../../resp/value.ts';
@@ -38,7 +36,7 @@ function sessionOf(call: Call, id: number): Session {
   return refuse(errorNoRedirect);
 }
 
-/** What stands behind ON or OFF. */
+/** Parses the options that follow ON or OFF. */
 function optionsOf(call: Call): Asked {
   const { args } = call;
   let redirect: Session | undefined;
@@ -68,7 +66,7 @@ function optionsOf(call: Call): Asked {
   };
 }
 
-/** What is wrong with options, by themselves or after those that the connection has. */
+/** Returns an error if the options conflict with each other or with the connection's current options. */
 function problemOf(asked: Asked, before: TrackingOptions | undefined): ErrorReply | undefined {
   const { isBroadcast, isOptIn, isOptOut, prefixes } = asked;
   if (!isBroadcast && prefixes.length > 0) return errorPrefix;
@@ -79,7 +77,10 @@ function problemOf(asked: Asked, before: TrackingOptions | undefined): ErrorRepl
   return isSwitched ? errorSwitchChoice : undefined;
 }
 
-/** Those that begin with another, or with which another begins. When they are sorted, all that begin with one follow it. */
+/**
+ * Returns the prefixes that overlap another one. In sorted order, all extensions of a prefix directly follow
+ * it.
+ */
 function overlapping(prefixes: readonly ByteString[]): ReadonlySet<ByteString> {
   const found = new Set<ByteString>();
   let shortest: ByteString | undefined;
@@ -90,7 +91,7 @@ function overlapping(prefixes: readonly ByteString[]): ReadonlySet<ByteString> {
   return found;
 }
 
-/** Each key is told once: of the prefixes of a connection none may begin with another. */
+/** Returns an error if two prefixes of a connection overlap, which would invalidate a key twice. */
 function overlapOf(prefixes: readonly ByteString[], before: ReadonlySet<ByteString>): ErrorReply | undefined {
   const overlap = (one: ByteString, other: ByteString): boolean =>
     one.startsWith(other) || other.startsWith(one);
@@ -137,7 +138,7 @@ function tracking(call: Call): void {
       call.fail(error);
       return;
     }
-    // It was closed while the other nodes were told.
+    // The connection closed while the other nodes were being notified.
     if (session.closed) state.end();
     else session.tracking = state;
     state.options = options;
@@ -159,7 +160,7 @@ function caching(call: Call): void {
   call.reply(OK);
 }
 
-/** As CLIENT GETREDIR: 0 for none, -1 without tracking. */
+/** Returns the reply to CLIENT GETREDIR: the target's id, 0 without redirection, or -1 if tracking is off. */
 export function redirectionOf({ tracking: state }: Session): number {
   return state === undefined ? -1 : (state.options.redirect?.id ?? 0);
 }

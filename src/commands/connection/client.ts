@@ -1,6 +1,4 @@
-/**
- * CLIENT: what is known of connections, and how to end them.
- */
+/** CLIENT: inspects, configures and closes connections. */
 
 import { type ByteString, byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
 import { memoized } from '../../base/memoized.ts';
@@ -14,7 +12,7 @@ import type { Session } from '../core/session.ts';
 import { CLIENT_TRACKING_HANDLERS, redirectionOf } from './client-tracking.ts';
 
 const errorName = errorReply('ERR Client names cannot contain spaces, newlines or special characters.');
-/** Names may be long, and an id may be given many times. */
+/** Limits the CLIENT LIST reply, because names can be long and an id can be repeated. */
 const listBytesMax = 128 * 1024 * 1024;
 const errorListLong = errorReply(
   `ERR the list would be more than ${listBytesMax} bytes; ask for fewer clients by ID`,
@@ -27,17 +25,17 @@ const errorUnblockArity = errorReply(
 );
 const errorUnblock = errorReply('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR');
 
-/** Printable ASCII without spaces, so that CLIENT LIST can be read. */
+/** Returns true for printable ASCII without spaces, which keeps CLIENT LIST parseable. */
 function isPrintable(bytes: Uint8Array): boolean {
   return bytes.every((byte) => byte > 0x20 && byte < 0x7f);
 }
 
-/** @throws CommandError if a client cannot have this name */
+/** @throws CommandError if this is not a valid client name */
 export function checkName(name: Uint8Array): void {
   if (!isPrintable(name)) refuse(errorName);
 }
 
-/** Names the session; an empty name takes it away. */
+/** Sets the client name. An empty name clears it. */
 export function setName(session: Session, name: Uint8Array): void {
   checkName(name);
   session.name = byteString(name);
@@ -58,7 +56,7 @@ function setinfo(call: Call): void {
   call.reply(OK);
 }
 
-/** One line of CLIENT LIST. Only what is known is said. */
+/** Formats one line of CLIENT LIST. Fields that Dure does not track are omitted. */
 export function describeSession(session: Session, wall: number, monotonic: number): ByteString {
   const age = Math.max(0, Math.floor((wall - session.createdAt) / 1000));
   const idle = session.lastCommandAt === 0 ? age : Math.floor((monotonic - session.lastCommandAt) / 1000);
@@ -112,7 +110,10 @@ function isListener({ listener }: Session): boolean {
   return listener !== undefined && listener.size > 0;
 }
 
-/** The sessions of a type: those with subscriptions are `pubsub`, all others `normal`. */
+/**
+ * Returns the filter for a client type. Sessions with subscriptions are `pubsub`, and all others are
+ * `normal`.
+ */
 function filterOfType(type: Uint8Array): Filter {
   if (isWord(type, 'NORMAL')) return (session) => !isListener(session);
   if (isWord(type, 'PUBSUB')) return isListener;
@@ -215,7 +216,7 @@ function filterOf({ users }: CommandContext, word: Uint8Array, value: Uint8Array
   return syntaxError();
 }
 
-/** Oneself is closed after the reply that says so. */
+/** Closes a connection. The caller's own connection is closed after its reply has been sent. */
 function close(victim: Session, self: Session): void {
   victim.link.close(victim === self ? 'after-replies' : 'at-once');
 }

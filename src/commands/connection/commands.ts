@@ -1,5 +1,5 @@
 /**
- * Connection commands: the handshake (HELLO, AUTH), and what a client says about itself and the line.
+ * Connection commands: the handshake (HELLO, AUTH), PING, ECHO, and commands that change connection state.
  */
 
 import { type ByteString, byteString, utf8Text } from '../../base/bytes.ts';
@@ -65,7 +65,7 @@ function replyOf(run: () => RespValue): RespValue {
   }
 }
 
-/** Lets the session in, or gives the error. */
+/** Authenticates the session, or returns the error. */
 function authenticate(call: Call, user: ByteString, password: Uint8Array): ErrorReply | undefined {
   const { session, context } = call;
   const account = context.users.authenticate(user, password);
@@ -122,7 +122,10 @@ function handshake(call: Call): MapReply {
   return welcome(session);
 }
 
-/** `mode` is `cluster` even for one node, so that cluster clients work with any number of them. */
+/**
+ * Builds the HELLO reply. `mode` is `cluster` even for a single node, so that cluster clients work at any
+ * cluster size.
+ */
 function welcome(session: Session): MapReply {
   return new MapReply([
     ['server', 'redis'],
@@ -176,6 +179,6 @@ export const CONNECTION_HANDLERS: HandlerTable = {
     call.session.readOnly = false;
     call.reply(OK);
   },
-  // Redirections are never given, so there is nothing to ask for.
+  // A no-op: any node serves any key, with or without ASKING.
   asking: (call) => call.reply(OK),
 };

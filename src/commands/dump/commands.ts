@@ -1,6 +1,6 @@
 /**
- * DUMP and RESTORE: values in the format of Redis, so that they can be taken from one to the other. MIGRATE of a Redis sends RESTORE, one
- * of a Redis Cluster RESTORE-ASKING, which is the same.
+ * DUMP and RESTORE: values in Redis's serialization format, for moving keys between Dure and Redis. Redis's
+ * MIGRATE sends RESTORE, or the equivalent RESTORE-ASKING in cluster mode.
  */
 
 import type { CodedError } from '../../base/errors.ts';
@@ -25,7 +25,7 @@ const errorFrequency = errorReply('ERR Invalid FREQ value, must be >= 0 and <= 2
 const errorPayload = errorReply('ERR DUMP payload version or checksum are wrong');
 const errorFormat = errorReply('ERR Bad data format');
 const errorVersion = errorReply('ERR invalid server version; give it as INFO reports it, such as 9.1.0');
-/** What a small payload may grow to when it is unpacked. */
+/** Limits the decompressed size of a payload. */
 const unpackedBytesMax = 64 * 1024 * 1024;
 
 export function dumpOf(content: Uint8Array | Collection, target: DumpTarget = ANY_SERVER): Uint8Array {
@@ -37,21 +37,22 @@ function dump(call: Call, target: DumpTarget): void {
     try {
       call.reply(content === undefined ? null : dumpOf(content, target));
     } catch (error) {
-      // The read may have completed after the handler returned, where the dispatcher catches no refusal.
+      // The read may complete after the handler has returned, when the dispatcher can no longer catch the
+      // error.
       if (!(error instanceof CommandError)) throw error;
       call.reply(error.reply);
     }
   });
 }
 
-/** The server that DURE.DUMP names. */
+/** Parses the target server of DURE.DUMP. */
 function targetOf(call: Call): DumpTarget {
   const server = call.text(2).toLowerCase();
   if (server !== 'redis' && server !== 'valkey') return syntaxError();
   return dumpTargetOf(server, call.text(3)) ?? refuse(errorVersion);
 }
 
-/** What follows the payload. How long a value was not used, and how often it was, says nothing here. */
+/** Parses the options after the payload. IDLETIME and FREQ are validated and ignored. */
 function optionsOf(args: readonly Uint8Array[]): { readonly replace: boolean; readonly isAbsolute: boolean } {
   let replace = false;
   let isAbsolute = false;
@@ -98,13 +99,13 @@ function restore(call: Call, target: Collection): RespValue {
     if (target.kind !== 0) target.clear();
   } else if (text === undefined) {
     if (expireAt !== 0) target.expireAt = expireAt;
-    // What was there is deleted first: the key is new in any case.
+    // RESTORE deletes the old value first, so a replaced key also emits `new`.
     if (isReplaced) data.tell(call.key, 'new');
   } else writeString(call, text, expireAt);
   return OK;
 }
 
-/** Only in a program, which writes at once. */
+/** Writes a string value. Valid only inside a transaction, where writes complete synchronously. */
 function writeString(call: Call, value: Uint8Array, expireAt: number): void {
   const { data, key } = call;
   let failure: CodedError | undefined;

@@ -1,17 +1,17 @@
 /**
- * What FUNCTION DUMP gives and FUNCTION RESTORE takes: the sources of libraries as Redis has them in its files, so that they
- * can be taken from one to the other. Each is a byte 0xf5 and a string (`rdb.ts`).
+ * The payload of FUNCTION DUMP and FUNCTION RESTORE: library sources in Redis's RDB format, so that they can
+ * be moved between Dure and Redis. Each library is the opcode 0xf5 followed by a string (`rdb.ts`).
  */
 
 import { openDump, RdbError, RdbReader, RdbWriter } from './rdb.ts';
 
 const opcode = 0xf5;
-/** Of Redis 7.0; later ones read it too. */
+/** The RDB version of Redis 7.0. Later releases read it too. */
 const version = 10;
-/** Sources together, unpacked. */
+/** Limits the total decompressed size of the sources. */
 const bytesMax = 64 * 1024 * 1024;
 
-/** @param sources of all libraries */
+/** Serializes the sources of all libraries. */
 export function dumpOf(sources: readonly Uint8Array[]): Uint8Array {
   const writer = new RdbWriter(sources.reduce((sum, source) => sum + 10 + source.length, 0));
   for (const source of sources) {
@@ -21,10 +21,10 @@ export function dumpOf(sources: readonly Uint8Array[]): Uint8Array {
   return writer.sealed(version);
 }
 
-/** What is wrong with a dump. */
+/** Why a payload cannot be read. */
 export type DumpProblem = 'damaged' | 'no function' | 'unreadable';
 
-/** The sources of the libraries in a dump. */
+/** Returns the library sources in a payload. */
 export function sourcesOf(dump: Uint8Array): readonly Uint8Array[] | DumpProblem {
   const opened = openDump(dump);
   if (opened === undefined) return 'damaged';

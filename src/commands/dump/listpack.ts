@@ -1,8 +1,9 @@
 /**
- * The forms in which Redis packs many short values into one string: listpacks, the ziplists that stood in their place before Redis 7, and
- * sets of integers. What is read is read one by one, so that whoever has enough of it can stop.
+ * Redis's compact encodings of many short values in one string: listpacks, ziplists (their predecessor before
+ * Redis 7) and intsets. The decoders are generators, so a caller can stop early.
  *
- * A value of a listpack is its kind and bytes, and behind them its length, by which Redis walks back. Numbers have the lowest byte first.
+ * A listpack entry is an encoding byte, the data, and a back-length that Redis uses to traverse backwards.
+ * Integers are little-endian.
  */
 
 import { ByteWriter, bytesOf } from '../../base/bytes.ts';
@@ -10,9 +11,9 @@ import { RdbError, RdbReader } from './rdb.ts';
 import type { DumpTarget } from './target.ts';
 
 const end = 0xff;
-/** Total bytes and count. */
+/** Total size and entry count. */
 const listpackHeaderBytes = 6;
-/** Total bytes, the place of the last value, and count. */
+/** Total size, offset of the last entry, and entry count. */
 const ziplistHeaderBytes = 10;
 
 function readerOf(bytes: Uint8Array, headerBytes: number): RdbReader {
@@ -28,7 +29,7 @@ function integer24(reader: RdbReader): bigint {
   return reader.integer(1) * 0x1_0000n + low;
 }
 
-/** The size of the shortest back-length for an entry of `length` bytes. */
+/** Returns the size of the shortest back-length for an entry of `length` bytes. */
 function backBytesOf(length: number): number {
   if (length < 0x80) return 1;
   if (length < 0x4000) return 2;
@@ -49,7 +50,7 @@ export function hasTwoBackLengths(text: Uint8Array): boolean {
   return boundaryLengths.includes(longTextHeadBytes + text.length);
 }
 
-/** The values of a listpack; integers as text. */
+/** Yields the values of a listpack, with integers as decimal text. */
 export function* listpackValues(bytes: Uint8Array): Generator<Uint8Array> {
   const reader = readerOf(bytes, listpackHeaderBytes);
   for (let kind = reader.u8(); kind !== end; kind = reader.u8()) {
@@ -82,11 +83,11 @@ function integerBytesOf(kind: number): number {
   return kind === 0xf4 ? 9 : kind - 0xf1 + 3;
 }
 
-/** The values of a ziplist; integers as text. */
+/** Yields the values of a ziplist, with integers as decimal text. */
 export function* ziplistValues(bytes: Uint8Array): Generator<Uint8Array> {
   const reader = readerOf(bytes, ziplistHeaderBytes);
   for (let before = reader.u8(); before !== end; before = reader.u8()) {
-    // The length of the value before.
+    // Skip the length of the previous entry.
     if (before === 0xfe) reader.raw(4);
     const kind = reader.u8();
     if (kind < 0x40) yield reader.raw(kind);
@@ -107,7 +108,7 @@ function ziplistInteger(reader: RdbReader, kind: number): bigint {
   throw new RdbError('no value of a ziplist');
 }
 
-/** The members of a set of integers, as text. */
+/** Yields the members of an intset as decimal text. */
 export function* intsetValues(bytes: Uint8Array): Generator<Uint8Array> {
   const reader = new RdbReader(bytes, 0);
   const byteCount = Number(reader.integer(4));
@@ -117,7 +118,9 @@ export function* intsetValues(bytes: Uint8Array): Generator<Uint8Array> {
   for (let i = 0; i < count; i++) yield bytesOf(reader.integer(byteCount).toString());
 }
 
-/** Of integers beside those below 128, which are a byte alone: their kinds, and bytes that follow. */
+/**
+ * Encoding byte and payload size of each integer encoding. Values from 0 to 127 take a single byte instead.
+ */
 const integerKinds: readonly (readonly [kind: number, bytes: number])[] = [
   [0xf1, 2],
   [0xf2, 3],
@@ -138,13 +141,13 @@ export class ListpackWriter {
   #ended(from: number): void {
     const length = this.#writer.length - from;
     const padding = this.#backLength === 'long' && boundaryLengths.includes(length) ? 1 : 0;
-    // Seven bits a byte, the highest first; all but the first are marked.
+    // Seven bits per byte, most significant first. Every byte except the first has its high bit set.
     for (let left = backBytesOf(length) + padding - 1, isFirst = true; left >= 0; left--, isFirst = false)
       this.#writer.u8((Math.floor(length / 2 ** (7 * left)) & 0x7f) | (isFirst ? 0 : 0x80));
     this.#count++;
   }
 
-  /** A signed integer of 64 bits. */
+  /** Appends a signed 64-bit integer. */
   integer(value: bigint): void {
     const from = this.#writer.length;
     if (value >= 0n && value < 0x80n) this.#writer.u8(Number(value));

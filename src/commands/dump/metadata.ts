@@ -1,5 +1,6 @@
 /**
- * Commands that take values from one server to another, as data; see `src/commands/core/command.ts` for what each field means.
+ * Metadata of the commands that move values between servers. `src/commands/core/command.ts` documents the
+ * fields.
  */
 
 import type { CommandSpec } from '../core/command.ts';

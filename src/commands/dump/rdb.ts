@@ -1,21 +1,22 @@
 /**
- * The ground forms of what Redis writes to files and gives to clients: lengths, strings and the footer of a dump. DUMP and RESTORE, and
- * those of FUNCTION, are made of them.
+ * The primitives of Redis's RDB format: lengths, strings and the footer of a dump. The payloads of DUMP and
+ * FUNCTION DUMP are built from them.
  *
  * ```
  * length: 00llllll · 01llllll llllllll · 0x80 u32 · 0x81 u64
- * string: length, bytes · 0xc0 i8 · 0xc1 i16 · 0xc2 i32 · 0xc3 packed length, length, packed by LZF
- * footer: u16 version of the format, u64 CRC-64 of all before it
+ * string: length, bytes · 0xc0 i8 · 0xc1 i16 · 0xc2 i32 · 0xc3 compressed length, length, LZF data
+ * footer: u16 RDB version, u64 CRC-64 of all preceding bytes
  * ```
  *
- * Lengths have the highest byte first, all others the lowest. LZF: http://oldhome.schmorp.de/marc/liblzf.html. Nothing is packed here.
+ * Lengths are big-endian, and all other integers are little-endian. The reader decompresses LZF
+ * (http://oldhome.schmorp.de/marc/liblzf.html); the writer never compresses.
  */
 
 import { type ByteString, ByteWriter, bytesOf } from '../../base/bytes.ts';
 
 const footerBytes = 10;
 
-/** CRC-64 of Jones, reflected; each entry in two halves. */
+/** Lookup table for CRC-64/Jones, reflected, with each entry split into two 32-bit halves. */
 const [tableLow, tableHigh] = ((): readonly [Uint32Array, Uint32Array] => {
   const low = new Uint32Array(256);
   const high = new Uint32Array(256);
@@ -28,7 +29,7 @@ const [tableLow, tableHigh] = ((): readonly [Uint32Array, Uint32Array] => {
   return [low, high];
 })();
 
-/** As eight bytes, the lowest first. */
+/** Returns the checksum as eight little-endian bytes. */
 function crc64(bytes: Uint8Array): Uint8Array {
   let low = 0;
   let high = 0;
@@ -44,9 +45,9 @@ function crc64(bytes: Uint8Array): Uint8Array {
   return sum;
 }
 
-/** The latest version of the format that is known: of Redis 8.8. */
+/** The newest supported RDB version, that of Redis 8.8. */
 const versionMax = 14;
-/** Valkey went its own way with this one, in version 9. */
+/** The RDB version of Valkey 9, which diverged from Redis's numbering. */
 export const VERSION_VALKEY = 80;
 
 export interface Opened {
@@ -54,7 +55,7 @@ export interface Opened {
   readonly content: Uint8Array;
 }
 
-/** What a dump holds, or undefined if it is cut off, damaged or of a later version. */
+/** Verifies the footer and returns the content, or undefined if the dump is truncated, corrupt or too new. */
 export function openDump(dump: Uint8Array): Opened | undefined {
   const end = dump.length - footerBytes;
   if (end < 0) return undefined;
@@ -65,7 +66,7 @@ export function openDump(dump: Uint8Array): Opened | undefined {
   return { version, content: dump.subarray(0, end) };
 }
 
-/** Something in a dump that makes no sense, though its checksum is right. */
+/** A dump is malformed although its checksum is valid. */
 export class RdbError extends Error {
   override readonly name = 'RdbError';
 }
@@ -74,10 +75,10 @@ export class RdbReader {
   readonly #bytes: Uint8Array;
   readonly #view: DataView;
   #at = 0;
-  /** Bytes that may still come of packed strings. */
+  /** Remaining budget for decompressed strings, in bytes. */
   #unpackedLeft: number;
 
-  /** @param unpackedBytesMax so many bytes may come of packed strings */
+  /** @param decompressedBytesMax limits the total decompressed size of all strings */
   constructor(bytes: Uint8Array, unpackedBytesMax: number) {
     this.#bytes = bytes;
     this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
@@ -99,7 +100,7 @@ export class RdbReader {
     return this.#bytes[this.#need(1)]!;
   }
 
-  /** An integer of 1, 2, 4 or 8 bytes, from the lowest byte on. */
+  /** Reads a signed little-endian integer of 1, 2, 4 or 8 bytes. */
   integer(byteCount: number): bigint {
     const at = this.#need(byteCount);
     if (byteCount === 8) return this.#view.getBigInt64(at, true);
@@ -111,13 +112,13 @@ export class RdbReader {
     return this.#view.getFloat64(this.#need(8), true);
   }
 
-  /** A view, no copy. */
+  /** Reads `count` bytes without copying them. */
   raw(count: number): Uint8Array {
     const at = this.#need(count);
     return this.#bytes.subarray(at, at + count);
   }
 
-  /** A length, or what Redis writes as one: parts of an id, counters. */
+  /** Reads a length-encoded integer. Redis also uses this encoding for stream ids and counters. */
   u64(): bigint {
     const first = this.u8();
     if (first < 0x40) return BigInt(first);
@@ -127,7 +128,7 @@ export class RdbReader {
     throw new RdbError('no length');
   }
 
-  /** How many things follow. Each has a byte at least. */
+  /** Reads an element count. Each element takes at least one byte, which bounds the count. */
   count(): number {
     const count = Number(this.u64());
     if (count > this.#bytes.length - this.#at) throw new RdbError('cut off');
@@ -148,7 +149,7 @@ export class RdbReader {
   }
 }
 
-/** LZF: runs of bytes as they are, and places further back to copy from. */
+/** Decompresses LZF, a sequence of literal runs and back-references. */
 function unpacked(packed: Uint8Array, length: number): Uint8Array {
   const plain = new Uint8Array(length);
   let at = 0;
@@ -167,7 +168,7 @@ function unpacked(packed: Uint8Array, length: number): Uint8Array {
     if (count === 9) count += packed[at++] ?? 0;
     let from = to - ((control & 31) << 8) - 1 - (packed[at++] ?? length);
     if (from < 0 || to + count > length) throw new RdbError('badly packed');
-    // What is copied may reach into what was just written.
+    // Copy byte by byte, because the source may overlap the bytes being written.
     for (; count > 0; count--) plain[to++] = plain[from++]!;
   }
   if (to !== length) throw new RdbError('badly packed');
@@ -222,14 +223,14 @@ export class RdbWriter {
     this.#writer.raw(bytes);
   }
 
-  /** Milliseconds since 1970, from the lowest byte on. */
+  /** Writes a Unix time in milliseconds, little-endian. */
   time(value: number): void {
     const bytes = new Uint8Array(8);
     new DataView(bytes.buffer).setBigInt64(0, BigInt(value), true);
     this.#writer.raw(bytes);
   }
 
-  /** The dump of what was written. */
+  /** Appends the footer and returns the payload. */
   sealed(version: number): Uint8Array {
     this.#writer.u8(version);
     this.#writer.u8(version >> 8);

@@ -1,10 +1,11 @@
 /**
- * Streams in a dump. Entries stand in listpacks: behind the id of its first entry each has the fields of that, so that an entry with the same
- * ones tells only its values, and ids as what is to be added to the first.
+ * The RDB encoding of streams. Entries are stored in listpacks, each keyed by the id of its first entry. A
+ * listpack starts with the field names of that entry, so entries with the same fields store only their
+ * values. Ids are deltas from the first id.
  *
  * ```
  * count, deleted, number of fields, fields…, 0
- * then for each entry: marks (1 deleted, 2 the same fields), ms, sequence, [number of fields, field,] value…, how many of these
+ * then for each entry: flags (1 deleted, 2 same fields), ms, sequence, [number of fields, field,] value…, element count
  * ```
  */
 
@@ -27,7 +28,7 @@ import { hasTwoBackLengths, ListpackWriter, listpackValues } from './listpack.ts
 import { RdbError, type RdbReader, type RdbWriter } from './rdb.ts';
 import type { DumpTarget } from './target.ts';
 
-/** Forms of streams: of Redis 7.0, 7.2, 8.6 and 8.8. That of Redis 5 is 15. */
+/** RDB types of streams in Redis 7.0, 7.2, 8.6 and 8.8. Redis 5 uses type 15. */
 const [form70, form72, form86, form88] = [19, 21, 26, 27] as const;
 /** The RDB version of Redis 7.0. */
 const version70 = 10;
@@ -72,11 +73,12 @@ function packOf(
 }
 
 /**
- * Writes a stream with its form, and returns the RDB version to seal it with.
+ * Writes a stream with its type byte, and returns the RDB version for the footer.
  *
- * A string with two back-lengths crashes every server that expects the other one (`target.ts`). If the target is unknown, the payload
- * has the long form, and two marks that older servers ignore and that make newer ones refuse it: Valkey 9 refuses RDB version 0, and Redis
- * 8.8 refuses an entry count that is stored as text.
+ * A string with two possible back-lengths crashes every server that expects the other one (`target.ts`). If
+ * the target is unknown, the payload uses the long form and carries two markers that older servers ignore and
+ * newer ones reject: Valkey 9 rejects RDB version 0, and Redis 8.8 rejects an entry count that is stored as
+ * text.
  */
 export function writeStream(writer: RdbWriter, collection: Collection, target: DumpTarget): number {
   const stream = new Stream(collection);
@@ -113,7 +115,8 @@ function writeGroup(writer: RdbWriter, stream: Stream, name: ByteString): void {
     writer.time(deliveredAt);
     writer.length(deliveries);
   }
-  // Redis crashes on a pending entry without a consumer. One that was released at a Redis 8.8 gets the consumer with the empty name.
+  // Redis crashes on a pending entry without a consumer, so an entry released on Redis 8.8 is assigned to the
+  // consumer with the empty name.
   const consumers = new Set([...stream.consumers(name), ...pending.map(({ consumer }) => consumer)]);
   writer.length(consumers.size);
   for (const consumer of consumers) {
@@ -129,7 +132,7 @@ function readId(reader: RdbReader): StreamId {
   return idOf(reader.u64(), reader.u64());
 }
 
-/** Times and counts are kept in 48 bits. */
+/** Clamps a time or count to the 48 bits in which it is stored. */
 function number48(value: bigint): number {
   if (value < 0n) return 0;
   return Number(value < BigInt(EXPIRE_AT_MAX) ? value : EXPIRE_AT_MAX);
@@ -151,7 +154,7 @@ function readPack(stream: Stream, first: Uint8Array, pack: Uint8Array): void {
   };
   const count = (): number => {
     const value = integer();
-    // A value of a listpack has two bytes at least.
+    // A listpack entry takes at least two bytes, which bounds the count.
     if (value < 0n || value > BigInt(pack.length)) throw new RdbError('no count');
     return Number(value);
   };
@@ -168,13 +171,13 @@ function readPack(stream: Stream, first: Uint8Array, pack: Uint8Array): void {
         : Array.from({ length: 2 * count() }, text);
     integer();
     if ((marks & markDeleted) !== 0n) continue;
-    // Two nodes may have given the same id.
+    // Two nodes may have generated the same id.
     stream.add(id, pairs, stream.range(id, id, 1).length > 0);
   }
   if (values.next().done !== true) throw new RdbError('more behind the end');
 }
 
-/** Reads a stream into an empty collection. @param form of which Redis */
+/** Reads a stream into an empty collection. @param rdbType identifies the Redis version's encoding */
 export function readStream(collection: Collection, reader: RdbReader, form: number): void {
   const stream = new Stream(collection);
   for (let left = reader.count(); left > 0; left--) readPack(stream, reader.string(), reader.string());
@@ -184,7 +187,7 @@ export function readStream(collection: Collection, reader: RdbReader, form: numb
   let maxDeletedId = ID_MIN;
   let entriesAdded = length;
   if (form >= form70) {
-    // The first id is known.
+    // Skip the first id, which follows from the entries.
     readId(reader);
     maxDeletedId = readId(reader);
     entriesAdded = number48(reader.u64());
@@ -194,7 +197,10 @@ export function readStream(collection: Collection, reader: RdbReader, form: numb
   if (form >= form86) skipProducers(reader);
 }
 
-/** By what producers told their entries apart: how long and how many of them are kept, them, and two counters. */
+/**
+ * Skips the state of idempotent producers: retention time and size, the producers with their ids, and two
+ * counters.
+ */
 function skipProducers(reader: RdbReader): void {
   const skip = (count: number): void => {
     for (let left = count; left > 0; left--) reader.u64();
@@ -215,7 +221,7 @@ function readGroup(stream: Stream, reader: RdbReader, form: number): void {
   if (stream.group(name) !== undefined) throw new RdbError('twice the same group');
   const lastId = readId(reader);
   const counted = (read: bigint): number => (read === u64Max ? READ_UNKNOWN : number48(read));
-  // Redis did not count before 7.0.
+  // Redis did not track entries read before 7.0.
   const entriesRead = form >= form70 ? counted(reader.u64()) : entriesUpTo(stream, lastId);
   stream.setGroup(name, { lastId, entriesRead });
   const pending: Map<StreamId, { readonly deliveredAt: number; readonly deliveries: number }> = new Map();
@@ -237,7 +243,7 @@ function readGroup(stream: Stream, reader: RdbReader, form: number): void {
     stream.setConsumer(name, consumer, { seenAt, activeAt });
     for (let own = reader.count(); own > 0; own--) give(consumer);
   }
-  // What consumers gave back waits for another one.
+  // Entries that consumers released are pending without a consumer.
   if (form >= form88) for (let left = reader.count(); left > 0; left--) give('');
   if (pending.size > 0) throw new RdbError('without a consumer');
 }

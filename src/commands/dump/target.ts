@@ -17,7 +17,10 @@ export interface DumpTarget {
 
 export const ANY_SERVER: DumpTarget = { fieldExpiry: 'redis', backLength: 'long', isKnown: false };
 
-/** @param version as the server reports it, such as `9.1.0`. @returns undefined if that is not a version */
+/**
+ * Returns the target for a server, or undefined if the version is malformed.
+ * @param version as the server reports it, such as `9.1.0`
+ */
 export function dumpTargetOf(server: 'redis' | 'valkey', version: string): DumpTarget | undefined {
   const match = /^(\d+)\.(\d+)(?:\.\d+)?$/.exec(version);
   if (match === null) return undefined;

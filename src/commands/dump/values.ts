@@ -1,7 +1,9 @@
 /**
- * Values as DUMP gives them and RESTORE takes them: a byte for the form, the value, a footer (`rdb.ts`). Redis has many forms, by what a
- * value was in its memory; all are read that Redis 5 to 8.8 and Valkey write, but for kinds of values that are not known here. Written is the plainest of each kind, which Redis 5 reads too; streams
- * and hashes with fields that expire need later ones.
+ * Encodes and decodes DUMP payloads: an RDB type byte, the value, and a footer (`rdb.ts`).
+ *
+ * Redis has several RDB types per data type, one for each in-memory encoding. The reader accepts all that
+ * Redis 5 to 8.8 and Valkey write, except for data types that Dure lacks. The writer uses the simplest type,
+ * which Redis 5 can read. Streams and hashes with field expiry need later versions.
  */
 
 import { byteString } from '../../base/bytes.ts';
@@ -17,14 +19,14 @@ import { RdbError, type RdbReader, RdbWriter, VERSION_VALKEY } from './rdb.ts';
 import { readStream, writeStream } from './streams.ts';
 import type { DumpTarget } from './target.ts';
 
-/** Versions of the format that are written: of Redis 5 to 6.2, and of 7.4. */
+/** The RDB versions written: those of Redis 5 to 6.2, and of Redis 7.4. */
 const [versionPlain, versionFieldExpiry] = [9, 12];
-/** The forms that are written. */
+/** The RDB types written. */
 const [formString, formList, formSet, formHash, formSortedSet, formStream, formExpiringHash] = [
   ...[0, 1, 2, 4, 5],
   ...[19, 24],
 ] as [number, number, number, number, number, number, number];
-/** A hash with field expiry in Valkey 9. Redis uses the same number for another form. */
+/** A hash with field expiry in Valkey 9. Redis uses the same number for another type. */
 const formExpiringHashOfValkey = 22;
 
 const errorNoFieldExpiry = errorReply(
@@ -39,7 +41,7 @@ export function dumpOfString(value: Uint8Array): Uint8Array {
   return writer.sealed(versionPlain);
 }
 
-/** @param collection one that is there */
+/** Serializes a collection, which must exist. */
 export function dumpOfCollection(collection: Collection, target: DumpTarget): Uint8Array {
   const writer = new RdbWriter(collection.bytes);
   switch (collection.kind) {
@@ -77,7 +79,7 @@ function dumpOfHash(writer: RdbWriter, hash: Collection, { fieldExpiry }: DumpTa
   if (expiry === 'redis') writer.time(first);
   writer.length(fields.length);
   for (const { field, value, expireAt } of fields) {
-    // Relative to the earliest expiry, plus 1; 0 is never.
+    // Relative to the earliest expiry, plus 1. Zero means no expiry.
     if (expiry === 'redis') writer.length(expireAt === 0 ? 0 : expireAt - first + 1);
     writer.text(field);
     writer.string(value);
@@ -86,12 +88,15 @@ function dumpOfHash(writer: RdbWriter, hash: Collection, { fieldExpiry }: DumpTa
   return writer.sealed({ none: versionPlain, redis: versionFieldExpiry, valkey: VERSION_VALKEY }[expiry]);
 }
 
-/** Strings one after the other, behind their number. */
+/** Yields a count-prefixed sequence of strings. */
 function* counted(reader: RdbReader, perValue = 1): Generator<Uint8Array> {
   for (let left = reader.count() * perValue; left > 0; left--) yield reader.string();
 }
 
-/** @param isPlain each node says whether it is one value */
+/**
+ * Yields the values of a quicklist.
+ * @param isVersion2 each node is a listpack or a single plain value, instead of a ziplist
+ */
 function* ofNodes(reader: RdbReader, isPlain: boolean): Generator<Uint8Array> {
   for (let left = reader.count(); left > 0; left--) {
     const isOneValue = isPlain && reader.u64() === 1n;
@@ -117,7 +122,7 @@ function add(collection: Collection, name: Uint8Array, value: Uint8Array, expire
   collection.set(text, value, expireAt);
 }
 
-/** A member and its score as text, one after the other. */
+/** Adds alternating members and scores, with the scores as text. */
 function addScored(collection: Collection, values: Iterable<Uint8Array>): void {
   const iterator = values[Symbol.iterator]();
   for (let member = iterator.next(); member.done !== true; member = iterator.next()) {
@@ -138,14 +143,17 @@ function addFields(collection: Collection, values: Iterable<Uint8Array>): void {
     add(collection, field.value, next(iterator));
 }
 
-/** A score as text behind its length, of which the last three say what no text does. */
+/** Reads a score stored as length-prefixed text. Lengths 253 to 255 stand for NaN, +inf and -inf. */
 function textScore(reader: RdbReader): number {
   const length = reader.u8();
   if (length < 253) return parseDouble(byteString(reader.raw(length))) ?? Number.NaN;
   return length === 253 ? Number.NaN : length === 254 ? Infinity : -Infinity;
 }
 
-/** @param first when the first field expires: the times of all are told from there on, plus 1 */
+/**
+ * Adds hash fields with expiry. @param first the earliest expiry; each field's is stored relative to it, plus
+ * 1
+ */
 function addExpiring(hash: Collection, reader: RdbReader, first: bigint): void {
   for (let left = reader.count(); left > 0; left--) {
     const after = reader.u64();
@@ -154,7 +162,7 @@ function addExpiring(hash: Collection, reader: RdbReader, first: bigint): void {
   }
 }
 
-/** Field, value, time of expiry. */
+/** Adds a listpack of (field, value, expiry time) triples. */
 function addExpiringPacked(hash: Collection, reader: RdbReader): void {
   const values = listpackValues(reader.string());
   for (let field = values.next(); field.done !== true; field = values.next()) {
@@ -165,7 +173,7 @@ function addExpiringPacked(hash: Collection, reader: RdbReader): void {
   }
 }
 
-/** Of Valkey 9: each with its own time, or -1. */
+/** Adds hash fields in Valkey 9's encoding: each has an absolute expiry time, or -1. */
 function addExpiringOfValkey(hash: Collection, reader: RdbReader): void {
   for (let left = reader.count(); left > 0; left--) {
     const [field, value, expireAt] = [reader.string(), reader.string(), reader.integer(8)];
@@ -195,7 +203,7 @@ interface Form {
 
 const hashOfValkey: Form = { kind: KIND_HASH, read: addExpiringOfValkey };
 
-/** What Redis writes of each kind, by form. */
+/** The decoder for each RDB type that Redis writes. */
 const forms: ReadonlyMap<number, Form> = new Map(
   (
     [
@@ -220,7 +228,7 @@ const forms: ReadonlyMap<number, Form> = new Map(
         KIND_HASH,
         25,
         (hash, reader) => {
-          // When the first field expires: each says it itself.
+          // Skip the earliest expiry: each field carries its own.
           reader.integer(8);
           addExpiringPacked(hash, reader);
         },
@@ -238,10 +246,10 @@ const forms: ReadonlyMap<number, Form> = new Map(
 );
 
 /**
- * Reads a value behind its form.
- * @param version of the dump
- * @param begin is told the kind of a collection, and gives an empty one to fill
- * @returns a string, or undefined for a collection
+ * Reads a type byte and its value.
+ * @param version the RDB version of the dump
+ * @param begin returns an empty collection of the given kind to fill
+ * @returns the string value, or undefined for a collection
  * @throws RdbError
  */
 export function readValue(

@@ -1,6 +1,6 @@
 /**
- * Dure's own commands: all values of a key with their causal context, writes that say what they have seen, steps that are
- * carried out as a whole, and the policy of a connection.
+ * Dure's own data commands: reading siblings with their causal context, writing with a context, conditional
+ * batches (DURE.TRANSACT), and the policy of a connection.
  */
 
 import { assert } from '../../base/assert.ts';
@@ -27,7 +27,7 @@ import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { COLLECTION_COMMANDS, STEP_WORDS, type Step, transact } from '../transactions/conditional-batch.ts';
 
-/** Letters of a context, four for three bytes. */
+/** The longest causal context in base64url characters. */
 const contextTextMax = Math.ceil((CONTEXT_BYTES_MAX * 4) / 3);
 
 const connectionDefault = new SimpleString('DEFAULT');
@@ -44,7 +44,7 @@ function getVersions(call: Call): void {
     const values = read.versions.map(({ value }) => value);
     call.reply(
       new MapReply([
-        // As text: what takes replies for UTF-8 would spoil it otherwise.
+        // Sent as base64url, because clients that decode replies as UTF-8 would corrupt raw bytes.
         ['context', base64UrlOf(read.context)],
         ['values', values],
       ]),
@@ -52,7 +52,7 @@ function getVersions(call: Call): void {
   });
 }
 
-/** A context as DURE.GET gives it. @throws CodedError `invalid` */
+/** Decodes a context returned by DURE.GET. @throws CodedError `invalid` */
 function contextOf(text: Uint8Array): Uint8Array {
   const isPossible = text.length > 0 && text.length <= contextTextMax;
   const bytes = !isPossible ? undefined : bytesOfBase64Url(byteString(text));
@@ -61,7 +61,7 @@ function contextOf(text: Uint8Array): Uint8Array {
   throw new CodedError('invalid', 'fail', message);
 }
 
-/** What stands after key and value: each option once, in any order. */
+/** Parses the options from index `first` on. Each may appear once, in any order. */
 function optionsOf(call: Call, first: number): { context: Uint8Array | undefined; expireAt: number } {
   const { args } = call;
   let context: Uint8Array | undefined;
@@ -101,7 +101,9 @@ function setVersion(call: Call): void {
   writeWith(call, body, context);
 }
 
-/** It must have seen something: under `siblings` a delete that has not deletes nothing. */
+/**
+ * DURE.DEL. The context is required: under `siblings`, a delete removes only the versions that it has seen.
+ */
 function deleteVersions(call: Call): void {
   writeWith(call, BODY_TOMBSTONE, optionsOf(call, 2).context);
 }
@@ -111,7 +113,7 @@ const errorStep = errorReply(
 );
 const empty = new Uint8Array(0);
 
-/** @throws CommandError for one that makes no sense */
+/** Parses one step of DURE.TRANSACT. @throws CommandError if it is invalid */
 function stepOf(key: ByteString, word: Uint8Array, argument: Uint8Array): Step {
   const step = STEP_WORDS.find((each) => isWord(word, each));
   switch (step) {
@@ -189,7 +191,7 @@ function consistency(call: Call): void {
   call.reply(OK);
 }
 
-/** The dispatcher takes the prefix off: it never comes here. */
+/** Unreachable: the dispatcher strips the DURE.WITH prefix. */
 function withPolicy(): void {
   assert(false, 'DURE.WITH is executed by the dispatcher');
 }

@@ -1,5 +1,6 @@
 /**
- * Dure's own commands, as data: siblings, the topology, and policies: of a connection, of one command, of prefixes.
+ * Metadata of Dure's own commands: siblings, conditional batches, the topology, and policies per connection,
+ * command or key prefix.
  */
 
 import type { CommandSpec } from '../core/command.ts';

@@ -1,6 +1,6 @@
 /**
- * DURE.POLICY: the policies of key prefixes, seen and changed while the cluster runs. What is set here holds on
- * all nodes and is kept over restarts (`src/node/policies/policy-handler.ts`).
+ * DURE.POLICY: reads and changes the policies of key prefixes at run time. Changes apply to all nodes and
+ * persist across restarts (`src/node/policies/policy-handler.ts`).
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
@@ -21,7 +21,9 @@ function shown(call: Call, { prefix, policy, origin, time }: PolicyEntry): RespV
   ]);
 }
 
-/** Those of the connection's database, and the default, unless the database has one of its own. */
+/**
+ * Lists the policies of the connection's database, and the cluster default unless the database has its own.
+ */
 function list(call: Call): void {
   const { database } = call.session;
   const own = call.node.policies().filter(({ prefix }) => databaseOf(prefix) === database);
@@ -30,12 +32,12 @@ function list(call: Call): void {
   call.reply(entries.map((entry) => shown(call, entry)));
 }
 
-/** A prefix that was typed, as one of the database of the connection. */
+/** Returns the prefix argument, qualified with the connection's database. */
 function prefixOf(call: Call): ByteString {
   return databasePrefix(call.session.database) + call.text(2);
 }
 
-/** The rule by which keys with this beginning go, as far as no longer prefix is theirs. */
+/** Replies with the longest-prefix rule that matches the argument. */
 function get(call: Call): void {
   const text = prefixOf(call);
   let found: PolicyEntry | undefined;

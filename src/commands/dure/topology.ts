@@ -1,5 +1,6 @@
 /**
- * DURE.TOPOLOGY: who the members are and who owns what, in the epoch in force at this node; or where one key lives.
+ * DURE.TOPOLOGY: the members and their partition counts in this node's current topology epoch, or the
+ * replicas of one key.
  */
 
 import { MapReply, type RespValue } from '../../resp/value.ts';
@@ -23,7 +24,7 @@ function membersReply(call: Call): RespValue {
       ['peer-port', peerPort],
       ['http-port', httpPort],
       ['zone', zone],
-      // A text, as Redis does with numbers that are no integers.
+      // A string, as Redis returns non-integer numbers.
       ['weight', String(weight)],
       ['live', live ? 1 : 0],
       ['primaries', primaries],

@@ -1,6 +1,4 @@
-/**
- * Key commands: existence, deletion and expiry, whatever the key holds.
- */
+/** Generic key commands: existence, deletion and expiry, for any data type. */
 
 import type { ByteString } from '../../base/bytes.ts';
 import { byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
@@ -28,12 +26,12 @@ function del(call: Call): void {
   );
 }
 
-/** How many of the keys are there; a key named twice counts twice, as in Redis. */
+/** Counts the keys that exist. A key named twice counts twice, as in Redis. */
 function exists(call: Call): void {
   gather<boolean>(
     call,
     call.keys,
-    // Rows are not kept: together they may be more than there is memory.
+    // Do not retain the rows: together they could exceed the available memory.
     (key: ByteString, _, done) =>
       call.data.read(key, call.requestOptions, (error, row) => done(error, row !== undefined)),
     (areThere) => {
@@ -49,7 +47,7 @@ function type(call: Call): void {
   readRow(call, (row) => call.reply(row === undefined ? typeNone : new SimpleString(kindName(rowKind(row)))));
 }
 
-/** EXPIRE and its like: time, then any of NX XX GT LT. */
+/** EXPIRE and its variants: a time, followed by any of NX, XX, GT and LT. */
 function expire(call: Call, unit: ExpireUnit): void {
   const { args } = call;
   const conditions = new Set<string>();
@@ -66,7 +64,7 @@ function expire(call: Call, unit: ExpireUnit): void {
   update(call, 'expire', [bytesOf(String(at)), bytesOf([...conditions].join(' '))]);
 }
 
-/** -2 no such key, -1 no time of expiry, else what `render` makes of the time. */
+/** Replies -2 if the key does not exist, -1 if it has no expiry, and otherwise `render(expireAt)`. */
 function expiry(call: Call, render: (expireAt: number) => number): void {
   readRow(call, (row) => {
     if (row === undefined) call.reply(-2);
@@ -75,7 +73,7 @@ function expiry(call: Call, render: (expireAt: number) => number): void {
   });
 }
 
-/** To the nearest second, as Redis rounds a TTL. */
+/** Rounds to the nearest second, as Redis rounds a TTL. */
 function inSeconds(milliseconds: number): number {
   return Math.floor((milliseconds + 500) / 1000);
 }

@@ -1,12 +1,14 @@
 /**
- * RENAME, RENAMENX, COPY and MOVE: commands of two keys, which may lie on different nodes.
+ * RENAME, RENAMENX, COPY and MOVE: commands on two keys, which may be on different nodes.
  *
- * Within a slot they run as one program (`src/commands/core/multi-key.ts`).
- * There is no transaction over two slots, so there they are steps: read the source, write the
- * destination with its time of expiry, and, to rename, delete the source *if it still is what was
- * copied*. Between the steps others see both keys, or find the source changed; then it stays, which is
- * as if it had been written after the rename. Nothing is lost by a crash in between: at worst both stay.
- * A key with several siblings is not renamed, since only one of them would be.
+ * Within a slot they run atomically as one transaction (`src/commands/core/multi-key.ts`).
+ *
+ * No transaction spans two slots, so across slots they run in steps: read the source, write the destination
+ * with the source's expiry, and, for a rename, delete the source *if it is unchanged*. Between the steps
+ * other clients can see both keys. If the source has changed it is kept, as if it had been written after the
+ * rename. A crash between the steps loses nothing: at worst both keys remain.
+ *
+ * Renaming a key with several siblings is rejected, because only one of them would be moved.
  */
 
 import { bytesOf } from '../../base/bytes.ts';
@@ -27,7 +29,9 @@ function bodyOf(row: Row): RowBody {
   return { kind: rowKind(row), value: rowValue(row), expireAt: rowExpireAt(row) };
 }
 
-/** Writes the content to the second key; `then` learns whether it did (`false`: it was taken). */
+/**
+ * Writes the value to the destination key. `then` receives false if `onlyIfNone` is set and the key exists.
+ */
 function copyTo(call: Call, body: RowBody, onlyIfNone: boolean, then: (copied: boolean) => void): void {
   const destination = call.keys[1]!;
   if (body.kind !== KIND_STRING) {
@@ -51,7 +55,10 @@ function copyTo(call: Call, body: RowBody, onlyIfNone: boolean, then: (copied: b
   });
 }
 
-/** Of a collection a reader is shown no body that could be written again: it is read as what it is. */
+/**
+ * Copies a collection. A plain read does not return a body that can be written back, so this uses
+ * `readCollection`.
+ */
 function copyCollection(call: Call, onlyIfNone: boolean, then: (copied: boolean) => void): void {
   const destination = call.keys[1]!;
   call.data.readCollection(call.key, call.requestOptions, (error, collection) => {
@@ -86,7 +93,7 @@ function halfRenamed(error: CodedError): ErrorReply {
   );
 }
 
-/** @param none what is answered where there is no such key */
+/** @param none the reply if the source does not exist */
 function rename(call: Call, onlyIfNone: boolean, none: RespValue = ERROR_NO_KEY): void {
   const { statistics } = call.context;
   call.data.readVersions(call.key, call.requestOptions, (error, read) => {
@@ -110,19 +117,21 @@ function rename(call: Call, onlyIfNone: boolean, none: RespValue = ERROR_NO_KEY)
   });
 }
 
-/** One of them would be copied and all deleted. */
+/** The error for renaming siblings, which would copy one of them and delete all. */
 function severalError(count: number): CodedError {
   const message = `the key has ${count} siblings, and only one of them would be renamed; nothing was written; read them all with DURE.GET, and write one value with the context it gives with DURE.SET first`;
   return new CodedError('siblings', 'fail', message);
 }
 
-/** The dispatcher found the key that it stands for, if there is such a database. */
+/**
+ * Validates a database index. If it is valid, the dispatcher has already derived the destination key from it.
+ */
 function checkDatabase(index: Uint8Array): void {
   const database = integer32Of(index);
   if (database < 0 || database >= DATABASE_COUNT) refuse(ERROR_DB_INDEX);
 }
 
-/** To the same key of another database: RENAMENX between the two. */
+/** MOVE: a RENAMENX to the same key in another database. */
 function move(call: Call): void {
   checkDatabase(call.args[2]!);
   if (call.keys[0] === call.keys[1]) refuse(errorSameKey);

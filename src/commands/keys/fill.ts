@@ -1,6 +1,8 @@
 /**
- * The program that writes a whole collection under a key: what RENAME, COPY and MOVE have read elsewhere. Its arguments are part of the
- * protocol between nodes: the key, `N` to leave a key that is there as it is, and the collection.
+ * The transaction that writes a complete collection to a key, used by RENAME, COPY and MOVE.
+ *
+ * Its arguments are part of the peer protocol: the key, `N` to leave an existing key unchanged, and the
+ * encoded collection.
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
@@ -9,14 +11,14 @@ import type { Collection } from '../../rows/collection.ts';
 import { bytesOfCollection, fillFrom } from '../../rows/collection-bytes.ts';
 import { BODY_TOMBSTONE } from '../../rows/row.ts';
 
-/** The name of the program. */
+/** The transaction's name in the peer protocol. */
 export const FILL_PROGRAM = 'fill';
 
 export function fillArguments(key: ByteString, collection: Collection, onlyIfNone: boolean): Uint8Array[] {
   return [bytesOf(key), bytesOf(onlyIfNone ? 'N' : ''), bytesOfCollection(collection)];
 }
 
-/** Replies 1, or null if the key was there and is left. */
+/** Replies 1, or null if the key exists and was left unchanged. */
 export const FILL: Program = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key, options, content]) {

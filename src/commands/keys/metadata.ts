@@ -1,8 +1,8 @@
 /**
- * Key commands: what can be done to a key whatever it holds, as data.
+ * Metadata of the generic key commands, which apply to any data type.
  *
- * Names, arities, flags and categories are those of Redis, since tools read them; see `src/commands/core/command.ts` for what
- * each field means.
+ * Names, arities, flags and categories match Redis, because tools read them. `src/commands/core/command.ts`
+ * documents the fields.
  */
 
 import type { CommandSpec } from '../core/command.ts';

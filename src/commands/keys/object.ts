@@ -1,6 +1,4 @@
-/**
- * OBJECT and MEMORY: what can be told of how a key is kept.
- */
+/** OBJECT and MEMORY USAGE: information about how a key is stored. */
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { RespValue } from '../../resp/value.ts';
@@ -19,23 +17,26 @@ const errorNoFrequency = errorReply(
 const errorNoIdleTime = errorReply(
   'ERR idle time is not tracked here: only a memory engine with an LRU policy that holds a replica of the key does',
 );
-/** What a row costs a memory engine beside its bytes: an entry of a Map, two object headers. Estimated. */
+/** Estimated overhead of a row in the memory engine: a Map entry and two object headers. */
 const rowOverheadBytes = 96;
-/** The slot before a key in its row key, and the end mark after it. */
+/** The slot prefix and the terminator that a row key adds to the key. */
 const rowKeyOverheadBytes = 4;
 
-/** Answers with a figure of the engine on this node, where the key is there. */
+/** Replies with an access statistic from this node's engine, or null if the key does not exist. */
 function figure(
   call: Call,
   ask: (key: ByteString) => number | undefined,
   otherwise: ReturnType<typeof errorReply>,
 ): void {
-  // Asked before the key is read, which would be a use of it.
+  // Fetch the statistic first, because reading the key counts as an access.
   const value = ask(call.key);
   readRow(call, (row) => call.reply(row === undefined ? null : (value ?? otherwise)));
 }
 
-/** Answers with something about what a key holds. Tools ask that of every key: a large collection is looked at where it is. */
+/**
+ * Replies with a property of a key's value. Tools request this for every key, so a large collection is
+ * inspected at its coordinator instead of being transferred.
+ */
 function describe(call: Call, tell: (content: Uint8Array | Collection) => RespValue): void {
   const answer = (content: Uint8Array | Collection | undefined): void =>
     call.reply(content === undefined ? null : tell(content));

@@ -1,11 +1,10 @@
 /**
- * SCAN and its kin: walking over the keys of the whole cluster from any node.
+ * SCAN, KEYS, RANDOMKEY, DBSIZE and the per-slot key commands. Each covers the whole cluster from any node.
  *
- * A cursor is a place on the ring of slots: `slot × 2^32 + place within the slot`. It says nothing of the
- * node that gave it, so any node can go on from it, at any time; a key that is there during the whole walk
- * is met at least once, as Redis promises.
+ * A cursor is a ring position: `slot × 2^32 + position within the slot`. It holds no node state, so any node
+ * can resume it at any time. As in Redis, a key that exists throughout the scan is returned at least once.
  *
- * A client is told of keys that its user may do something with, and of no others.
+ * A client sees only the keys that its user has some permission on.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -26,11 +25,11 @@ const errorCursor = errorReply('ERR invalid cursor');
 const errorPattern = errorReply(`ERR pattern is longer than ${PATTERN_CHARS_MAX} bytes`);
 const errorSlot = errorReply('ERR Invalid slot');
 const errorSlotOrCount = errorReply('ERR Invalid slot or number of keys');
-/** KEYS gathers all it finds before it answers; beyond this SCAN is the way. */
+/** KEYS buffers its whole result, so it fails beyond this limit. Use SCAN instead. */
 const keysMax = 1_000_000;
 const errorKeys = errorReply(`ERR more than ${keysMax} keys; use SCAN`);
 const countDefault = 10;
-/** A page is gathered before it is sent: a larger COUNT gives this many at a time. */
+/** A page is buffered before it is sent, so COUNT is capped at this value. */
 const countMax = 10_000;
 const placesPerSlot = 2 ** 32;
 
@@ -41,7 +40,7 @@ function patternOf(bytes: Uint8Array): ByteString {
 interface ScanOptions {
   pattern: ByteString;
   count: number;
-  /** Only keys of this type; undefined for all. */
+  /** The TYPE filter, or undefined for all types. */
   type: string | undefined;
 }
 
@@ -61,11 +60,12 @@ function scanOptionsOf(args: readonly Uint8Array[]): ScanOptions {
 }
 
 function scan(call: Call): void {
-  // An empty cursor is 0 for Redis too.
+  // Redis also treats an empty cursor as 0.
   const cursor = call.args[1]!.length === 0 ? 0 : parseSafeInteger(call.args[1]!);
   if (cursor === undefined || cursor < 0) refuse(errorCursor);
   const { pattern, count, type } = scanOptionsOf(call.args);
-  // A client that reads from replicas may scan only this node, which an older release showed it as a replica.
+  // A client that reads from replicas may scan only this node, if an older release advertised it as a
+  // replica.
   const isSkipped = cursor === 0 && !call.session.readOnly && isKeylessFor(call);
   if (isSkipped || cursor >= SLOT_COUNT * placesPerSlot) {
     call.reply(['0', []]);
@@ -90,8 +90,8 @@ function scan(call: Call): void {
 }
 
 /**
- * Walks over the database of a connection from `cursor` to the end, a page at a time, without growing the stack when pages come at once.
- * `each` sees every page and stops the walk by returning true.
+ * Scans the connection's database from `cursor` to the end, page by page, without growing the stack when
+ * pages arrive synchronously. `each` receives every page and returns true to stop.
  */
 function walk(
   call: Call,
@@ -149,7 +149,7 @@ function keys(call: Call): void {
   );
 }
 
-/** Some key near a random place: keys after a long gap come more often than others. */
+/** Returns a key near a random ring position. Keys that follow a long gap are more likely to be chosen. */
 function randomkey(call: Call): void {
   const { random } = call.context.facts;
   const { database } = call.session;

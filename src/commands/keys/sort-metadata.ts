@@ -1,6 +1,4 @@
-/**
- * SORT and SORT_RO, as data; see `src/commands/core/command.ts` for what each field means.
- */
+/** Metadata of SORT and SORT_RO. `src/commands/core/command.ts` documents the fields. */
 
 import type { CommandSpec } from '../core/command.ts';
 

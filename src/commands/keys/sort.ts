@@ -1,6 +1,7 @@
 /**
- * SORT, SORT_RO: the elements of a list, set or sorted set in the order of themselves or of other keys, and values of other keys in their
- * place. Those keys may lie anywhere; in a transaction or script, which work on the keys of one slot, they lie in that.
+ * SORT and SORT_RO: sort the elements of a list, set or sorted set by their own values or by other keys (BY),
+ * optionally returning the values of other keys (GET). Those keys may be in any slot, except inside a
+ * transaction or script, which is confined to one slot.
  */
 
 import { type ByteString, byteString, bytesOf, compareBytes } from '../../base/bytes.ts';
@@ -27,7 +28,7 @@ import { sendProgram } from '../transactions/commands.ts';
 const errorNumber = errorReply("ERR One or more scores can't be converted into double");
 const errorBy = errorReply('ERR BY option of SORT denied due to insufficient ACL permissions.');
 const errorGet = errorReply('ERR GET option of SORT denied due to insufficient ACL permissions.');
-/** Each GET makes the reply longer by all elements, and all of it is in memory at once. */
+/** Limits the reply, which is built in memory and grows by one value per element for each GET. */
 const valuesMax = 1_000_000;
 const errorManyValues = errorReply(
   `ERR SORT with several GET may give ${valuesMax} values; ask for less with LIMIT`,
@@ -40,11 +41,11 @@ interface Options {
   isDescending: boolean;
   isAlpha: boolean;
   offset: number;
-  /** Below 0: all. */
+  /** Negative means all. */
   count: number;
-  /** Names the keys to sort by. */
+  /** The pattern of the keys to sort by. */
   by: ByteString | undefined;
-  /** A BY without a `*` was given: the elements stay in their order, whatever else is said. */
+  /** A BY without `*` was given, which disables sorting regardless of other options. */
   isUnsorted: boolean;
   readonly gets: ByteString[];
   store: ByteString | undefined;
@@ -83,14 +84,14 @@ function optionsOf(call: Call): Options {
   return options;
 }
 
-/** The key behind STORE. */
+/** Validates and returns the STORE destination. */
 function targetOf(bytes: Uint8Array): ByteString {
   const key = byteString(bytes);
   const refusal = refusalOfKey(key);
   return refusal === undefined ? key : refuse(refusal);
 }
 
-/** In the order that they have there; undefined for what cannot be sorted. */
+/** Returns the elements in their stored order, or undefined if the type cannot be sorted. */
 function elementsOf(collection: Collection): Uint8Array[] | undefined {
   switch (collection.kind) {
     case 0:
@@ -106,7 +107,7 @@ function elementsOf(collection: Collection): Uint8Array[] | undefined {
   }
 }
 
-/** The key and the field that a pattern names for an element; undefined if it names none. */
+/** Returns the key and hash field that a pattern yields for an element, or undefined if it yields no key. */
 function referenceOf(
   pattern: ByteString,
   element: ByteString,
@@ -121,7 +122,7 @@ function referenceOf(
   return { key, field: isField ? pattern.slice(arrow + 2) : undefined };
 }
 
-/** What each pattern names for each element: all of the first element, then all of the second. */
+/** Reads the value of each pattern for each element. Results are ordered by element, then by pattern. */
 function lookUp(
   call: Call,
   patterns: readonly ByteString[],
@@ -155,7 +156,7 @@ function lookUp(
       });
     }
   };
-  // A program asks for all keys that it lacks before it runs again: else it would run once for each.
+  // In a transaction, request all missing keys before the retry. Otherwise it would be retried once per key.
   let unknown: KeyUnknown | undefined;
   const askOrNote: typeof ask = (pattern, at, done) => {
     try {
@@ -177,7 +178,7 @@ function lookUp(
   );
 }
 
-/** As C reads a number, up to the first zero byte; nothing is 0. */
+/** Parses a number as C does, up to the first NUL byte. A missing or empty value is 0. */
 function numberOf(value: Value): number | undefined {
   const text = byteString(value ?? noBytes)
     .split('\0', 1)[0]!
@@ -185,7 +186,10 @@ function numberOf(value: Value): number | undefined {
   return text === '' ? 0 : parseDouble(text);
 }
 
-/** @param weights of the elements. @returns undefined if one of them is to be a number and is none */
+/**
+ * Sorts the elements by their weights. Returns undefined if a numeric sort meets a weight that is not a
+ * number.
+ */
 function sorted(
   elements: readonly Uint8Array[],
   weights: readonly Value[],
@@ -208,18 +212,24 @@ function sorted(
   return items.sort((a, b) => sign * compare(a, b)).map(({ element }) => element);
 }
 
-/** The patterns that name other keys. */
+/** Returns the patterns that refer to other keys. */
 function patternsOf({ by, isUnsorted, gets }: Options): readonly ByteString[] {
   return (by === undefined || isUnsorted ? gets : [by, ...gets]).filter((pattern) => pattern.includes('*'));
 }
 
-/** Returns true if all keys that a pattern can name lie in the slot of the sorted key: their hash tag stands before the `*`. */
+/**
+ * Returns true if every key that a pattern can yield is in the source key's slot: the hash tag precedes the
+ * `*`.
+ */
 function staysInSlot({ key, session }: Call, pattern: ByteString): boolean {
   const fixed = databasePrefix(session.database) + pattern.slice(0, pattern.indexOf('*'));
   return /^[^{]*\{[^}]+\}/.test(fixed) && slotOf(fixed) === slotOf(key);
 }
 
-/** Runs as one program if it touches several keys, all of one slot and not too many; else key by key. */
+/**
+ * Runs as one transaction if it touches several keys, all in one slot and within the key limit. Otherwise
+ * reads key by key.
+ */
 function sort(call: Call): void {
   const { keys, key, data, requestOptions } = call;
   const options = optionsOf(call);
@@ -244,7 +254,10 @@ function sort(call: Call): void {
   data.readCollection(key, requestOptions, counted);
 }
 
-/** After a program failed. `invalid`: its keys are of both kinds (`src/commands/core/key-groups.ts`), or its reply is too large. */
+/**
+ * Returns true if a failed transaction may be retried key by key. `invalid` means that it mixes linearizable
+ * and other keys (`src/commands/core/key-groups.ts`), or that its reply is too large.
+ */
 function mayFallBack(call: Call, { store }: Options, { code, outcome }: CodedError): boolean {
   if (outcome === 'unknown' && store !== undefined) return false;
   return code === 'invalid' || !isLed(call, call.key);
@@ -300,10 +313,13 @@ function answer(call: Call, { store }: Options, values: readonly Value[]): void 
   });
 }
 
-/** The program behind STORE. */
+/** The peer protocol name of the transaction that implements STORE. */
 export const STORE_LIST_PROGRAM = 'store-list';
 
-/** `store-list key element …`: the key becomes this list, or goes if it is empty. Replies whether the key was there. */
+/**
+ * `store-list key element …`: replaces the key with this list, or deletes it if the list is empty. Replies 1
+ * if the key existed, otherwise 0.
+ */
 export const STORE_LIST: Program = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key, ...elements]) {

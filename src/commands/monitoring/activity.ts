@@ -1,39 +1,40 @@
 /**
- * What clients do at this node now: which keys they ask for most, and how long each command takes.
+ * Live client activity on this node: the hottest keys, and the recent latency of each command.
  *
- * This is counted only while somebody looks (`Statistics.watch`), and never at more than about two thousand keys a
- * second: of a faster stream a random part is taken. The keys are counted by the algorithm of Misra and Gries, whose
- * table stays small and surely has each key that is more than one in `keysMax` of all.
+ * Activity is tracked only while it is being observed (`Statistics.watch`). At most about 2,000 keys per
+ * second are counted; a faster stream is sampled randomly. Keys are counted with the Misra–Gries
+ * heavy-hitters algorithm, whose bounded table is guaranteed to contain every key with more than 1/`keysMax`
+ * of the accesses.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
 import { Histogram } from '../../base/histogram.ts';
 import { Prng } from '../../base/prng.ts';
 
-/** Keys counted a second, about. */
+/** Approximate number of keys sampled per second. */
 const notedPerSecond = 2000;
 const keysMax = 128;
 const keysShown = 10;
-/** What is shown of latency is that of the last whole window, milliseconds. */
+/** Latency is reported for the last complete window of this length. */
 const latencyWindowMs = 1500;
-/** Of keys two windows are kept, so that rates are those of this long to twice as long, milliseconds. */
+/** Two windows of key counts are kept, so rates cover one to two times this duration. */
 const keysWindowMs = 10_000;
 
-/** How long the calls of a command took lately, milliseconds. */
+/** The recent latency of a command. */
 export interface CommandLatency {
   readonly p50Ms: number;
   readonly p99Ms: number;
 }
 
-/** A key that is asked for often, and how often a second. */
+/** A frequently accessed key, with its reads and writes per second. */
 export interface HotKey {
-  /** With the prefix of its database. */
+  /** Includes the database prefix. */
   readonly key: ByteString;
   readonly reads: number;
   readonly writes: number;
 }
 
-/** Counts by key, in a table of `keysMax` entries: at most one in `keysMax` of what was noted is missing from a count. */
+/** A Misra–Gries summary with `keysMax` entries. A count is too low by at most 1/`keysMax` of all samples. */
 class KeyCounts {
   readonly counts: Map<ByteString, number> = new Map<ByteString, number>();
 
@@ -51,12 +52,12 @@ class KeyCounts {
   }
 }
 
-/** What was asked for in a time. */
+/** The key accesses in one time window. */
 class KeysWindow {
   readonly reads: KeyCounts = new KeyCounts();
   readonly writes: KeyCounts = new KeyCounts();
   readonly beganAt: number;
-  /** Keys that were asked for, and of these, those that were counted. */
+  /** The number of key accesses, and how many of them were sampled. */
   seen = 0;
   noted = 0;
 
@@ -66,25 +67,25 @@ class KeysWindow {
 }
 
 export class Activity {
-  /** By command number; none for what was not called. */
+  /** Indexed by command; undefined for commands that were not called. */
   #latency: (Histogram | undefined)[] = [];
   #latencySince: number;
   #shown: ReadonlyMap<number, CommandLatency> = new Map();
   #now: KeysWindow;
   #before: KeysWindow;
   readonly #random = new Prng(1);
-  /** One key in so many is counted, on average. */
+  /** The mean sampling interval: one access in this many is counted. */
   #gap = 1;
   #skip = 1;
 
-  /** @param now monotonic, milliseconds */
+  /** @param now monotonic time in milliseconds */
   constructor(now: number) {
     this.#latencySince = now;
     this.#now = new KeysWindow(now);
     this.#before = this.#now;
   }
 
-  /** There is so little to do that every call can be timed. */
+  /** True if the load is low enough to time every call. */
   get timesAll(): boolean {
     return this.#gap === 1;
   }
@@ -98,7 +99,7 @@ export class Activity {
     histogram.record(milliseconds * 1000);
   }
 
-  /** A key was asked for. */
+  /** Records an access to a key. */
   noteKey(key: ByteString, isWrite: boolean): void {
     const window = this.#now;
     window.seen++;
@@ -109,9 +110,9 @@ export class Activity {
   }
 
   /**
-   * Ends the windows that are over. To be called before what is shown is read.
-   * @param now monotonic, milliseconds
-   * @param commandsPerSecond as it was lately
+   * Rotates expired windows and adjusts the sampling rate. Call it before reading results.
+   * @param now monotonic time in milliseconds
+   * @param commandsPerSecond the recent command rate
    */
   look(now: number, commandsPerSecond: number): void {
     this.#gap = Math.max(1, Math.ceil(commandsPerSecond / notedPerSecond));
@@ -129,12 +130,12 @@ export class Activity {
     }
   }
 
-  /** Of the last whole window; undefined for a command that was not called in it. */
+  /** Returns a command's latency in the last complete window, or undefined if it was not called then. */
   latencyOf(index: number): CommandLatency | undefined {
     return this.#shown.get(index);
   }
 
-  /** The hottest first. @param now monotonic, milliseconds */
+  /** Returns the hottest keys, hottest first. @param now monotonic time in milliseconds */
   hotKeys(now: number): readonly HotKey[] {
     const windows = [...new Set([this.#before, this.#now])];
     const sum = (of: (window: KeysWindow) => number): number =>

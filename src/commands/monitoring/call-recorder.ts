@@ -1,6 +1,6 @@
 /**
- * What is noted of an answered command for SLOWLOG, COMMANDLOG, LATENCY and HOTKEYS: of those that waited for something, and of one in
- * eight of the others (`Statistics.countCall`).
+ * Records completed commands for SLOWLOG, COMMANDLOG, LATENCY and HOTKEYS: every command that had to wait,
+ * and one in eight of the others (`Statistics.countCall`).
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -11,12 +11,15 @@ import { replyBytes, requestBytes } from './call-size.ts';
 import type { CallLog } from './slow-log.ts';
 import type { Statistics } from './statistics.ts';
 
-/** What waits for something to happen is not slow, and what may say a password (AUTH, HELLO, ACL, CONFIG SET) is shown to nobody. */
+/**
+ * Returns true for blocking commands, whose wait is not slowness, and for commands that may contain a
+ * password (AUTH, HELLO, ACL, CONFIG).
+ */
 function isUnlogged({ beforeAuth, flags, fullName }: Command): boolean {
   return flags.has('blocking') || beforeAuth || /^(wait|acl|config)/.test(fullName);
 }
 
-/** What is known of a command that was answered. */
+/** A completed command. */
 export interface NotedCall {
   readonly session: Session;
   readonly command: Command;
@@ -28,13 +31,13 @@ export class CallNotes {
   readonly #statistics: Statistics;
   readonly #wall: () => number;
 
-  /** @param wall milliseconds */
+  /** @param wall returns the wall-clock time in milliseconds */
   constructor(statistics: Statistics, wall: () => number) {
     this.#statistics = statistics;
     this.#wall = wall;
   }
 
-  /** @param call of whose arguments nothing is kept */
+  /** Records a call. No reference to its arguments is retained. */
   note(call: NotedCall, reply: RespValue | undefined, milliseconds: number): void {
     const { slowLog, latencyEvents, largeRequests, largeReplies, keyUsage } = this.#statistics;
     const sent = requestBytes(call.args);

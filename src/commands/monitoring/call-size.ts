@@ -1,10 +1,10 @@
-/** How large commands and their replies are, for what tools ask. */
+/** Estimates the sizes of requests and replies, for COMMANDLOG and HOTKEYS. */
 
 import type { RespValue } from '../../resp/value.ts';
 
-/** Of a longer list so many values are looked at, spread over it, and the others taken to be like them. */
+/** The size of a longer list is extrapolated from this many evenly spaced values. */
 const valuesSeen = 16;
-/** What stands before and behind a value on its way, about. */
+/** Approximate RESP framing overhead per value. */
 const frameBytes = 6;
 
 export function requestBytes(args: readonly Uint8Array[]): number {
@@ -13,7 +13,7 @@ export function requestBytes(args: readonly Uint8Array[]): number {
   return bytes;
 }
 
-/** About so many bytes; exact enough to tell large replies. */
+/** Estimates the encoded size of a reply, accurately enough to detect large ones. */
 export function replyBytes(reply: RespValue | undefined): number {
   if (reply === null || typeof reply !== 'object')
     return typeof reply === 'string' ? reply.length : frameBytes;

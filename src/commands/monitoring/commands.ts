@@ -1,4 +1,4 @@
-/** What a node was slow at, as tools ask for it: LATENCY, SLOWLOG, COMMANDLOG and HOTKEYS. */
+/** Latency and load diagnostics: LATENCY, SLOWLOG, COMMANDLOG and HOTKEYS. */
 
 import { byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
 import type { Histogram } from '../../base/histogram.ts';
@@ -23,7 +23,10 @@ function answering(answer: (call: Call) => RespValue): (call: Call) => void {
   return (call) => call.reply(answer(call));
 }
 
-/** Arguments are keys and values: who may not read all of them is told of his own commands. */
+/**
+ * Returns log entries. They contain keys and values, so a user who may not read all keys sees only their own
+ * commands.
+ */
 function logged(call: Call, log: CallLog, given: Uint8Array | undefined): RespValue {
   const count = given === undefined ? loggedShown : clampedIntegerOf(given, errorCount);
   if (count < -1) refuse(errorCount);
@@ -86,7 +89,7 @@ function doctor({ context }: Call): RespValue {
   return new VerbatimReply([...told, advice].join(''));
 }
 
-/** The command, or its subcommands if it has some. */
+/** Returns the named command, or its subcommands if it has any. */
 function commandsOf({ context }: Call, name: Uint8Array): readonly Command[] {
   const command = context.table.findFull(byteString(name));
   return command === undefined ? [] : [...(command.subcommands?.values() ?? [command])];
@@ -112,7 +115,7 @@ function histograms(call: Call): RespValue {
   );
 }
 
-/** How many calls took at most 1, 2, 4, … µs, where that is more than took half of it. */
+/** Returns the cumulative number of calls that took at most 1, 2, 4, … µs, omitting buckets that add none. */
 function cumulative(histogram: Histogram, calls: number): readonly [number, number][] {
   const steps: [number, number][] = [];
   let before = 0;
@@ -125,7 +128,7 @@ function cumulative(histogram: Histogram, calls: number): readonly [number, numb
   return steps;
 }
 
-/** Reads the options of HOTKEYS START, with Redis' errors. */
+/** Parses the options of HOTKEYS START, with the same errors as Redis. */
 class HotKeysOptions {
   readonly #args: readonly Uint8Array[];
   #at = 2;
@@ -146,7 +149,7 @@ class HotKeysOptions {
     return value < least || value > most ? refuse(error) : value;
   }
 
-  /** @param now monotonic milliseconds */
+  /** @param now monotonic time in milliseconds */
   read(now: number): KeyUsageWish {
     if (!this.#takes('METRICS')) refuse(errorReply('ERR METRICS parameter is required'));
     const metrics = this.#number(1, 2, errorReply('ERR METRICS count must be > 0 and <= 2'));

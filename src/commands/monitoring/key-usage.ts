@@ -1,8 +1,9 @@
 /**
- * Which keys take most of this node's time and of its network, for HOTKEYS: counted from HOTKEYS START until HOTKEYS STOP, or until
- * its time is over.
+ * Tracks which keys use the most time and network bandwidth on this node, from HOTKEYS START until HOTKEYS
+ * STOP or the end of the requested duration.
  *
- * Weights are summed in a table that is cut to its heavier half when it is full: a key that has a real share stays.
+ * Weights are summed in a bounded table. When it is full its lighter half is dropped, so keys with a
+ * significant share remain.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -14,27 +15,27 @@ const keysMax = 4096;
 export interface KeyUsageWish {
   readonly isOfTime: boolean;
   readonly isOfBytes: boolean;
-  /** So many keys are shown. */
+  /** The number of keys to report. */
   readonly count: number;
-  /** Monotonic milliseconds at which it ends by itself. */
+  /** When tracking stops automatically, in monotonic milliseconds. */
   readonly endsAt: number;
-  /** One key in so many is counted, on average. */
+  /** The mean sampling interval: one key in this many is counted. */
   readonly sample: number;
-  /** Keys of these alone; undefined for all. Ascending. */
+  /** The slots to track, in ascending order, or undefined for all. */
   readonly slots: readonly number[] | undefined;
 }
 
-/** When it began, and what processor time the process had used. */
+/** The start time of a tracking session, and the process's CPU time at that point. */
 export interface Beginning {
   /** Monotonic milliseconds. */
   readonly now: number;
-  /** Wall milliseconds. */
+  /** Wall-clock milliseconds. */
   readonly wall: number;
   readonly userSeconds: number;
   readonly systemSeconds: number;
 }
 
-/** Microseconds, and bytes in and out. */
+/** Time spent, and bytes received and sent. */
 export interface Usage {
   microseconds: number;
   bytes: number;
@@ -65,10 +66,10 @@ class Weights {
 export class KeyUsage {
   readonly wish: KeyUsageWish;
   readonly began: Beginning;
-  /** Monotonic milliseconds when it was stopped; undefined while it counts. */
+  /** When tracking stopped, in monotonic milliseconds; undefined while it is active. */
   endedAt: number | undefined = undefined;
   readonly all: Usage = { microseconds: 0, bytes: 0 };
-  /** Of the slots that were asked for. */
+  /** Usage of the selected slots. */
   readonly selected: Usage = { microseconds: 0, bytes: 0 };
   readonly sampled: Usage = { microseconds: 0, bytes: 0 };
   readonly #slots: ReadonlySet<number> | undefined;
@@ -90,12 +91,12 @@ export class KeyUsage {
     this.endedAt ??= Math.min(now, this.wish.endsAt);
   }
 
-  /** A command was answered. @param keys as they are stored */
+  /** Records a completed command. @param keys including their database prefix */
   note(keys: readonly ByteString[], microseconds: number, bytes: number): void {
     if (this.endedAt !== undefined) return;
     add(this.all, microseconds, bytes);
     if (keys.length === 0) return;
-    // What a command costs is shared by its keys.
+    // The cost of a command is split evenly among its keys.
     const each = { microseconds: microseconds / keys.length, bytes: bytes / keys.length };
     for (const key of keys) {
       if (this.#slots?.has(slotOf(key)) === false) continue;
@@ -107,13 +108,13 @@ export class KeyUsage {
     }
   }
 
-  /** The heaviest first; scaled up where only some were counted. */
+  /** Returns the keys, heaviest first, with weights scaled up by the sampling interval. */
   heaviest(by: 'time' | 'bytes'): readonly WeighedKey[] {
     const weights = by === 'time' ? this.#byTime : this.#byBytes;
     return weights.heaviest.map(({ key, weight }) => ({ key, weight: weight * this.wish.sample }));
   }
 
-  /** Whole stretches of slots, first and last. */
+  /** The selected slots as inclusive ranges. */
   get slotRanges(): readonly (readonly number[])[] {
     const { slots } = this.wish;
     if (slots === undefined) return [[0, SLOT_COUNT - 1]];

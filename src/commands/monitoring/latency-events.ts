@@ -1,34 +1,37 @@
 /**
- * The latest moments at which this node was slow, for LATENCY: of each second the worst, of the last 160 seconds that had one.
+ * Latency spikes on this node, for LATENCY. Each event keeps the worst sample per second, for the last 160
+ * seconds that had a spike.
  *
- * `command`: a command that took long to answer, waiting for other nodes included. `event-loop`: the process was busy with
- * something else, or did not run. Where both have the same seconds it is this node that was slow, else it waited.
+ * - `command`: a command was slow to complete, including time spent waiting for other nodes.
+ * - `event-loop`: the event loop was blocked, or the process was not scheduled.
+ *
+ * If both events have samples in the same second, this node was slow. Otherwise it was waiting.
  */
 
-/** What is shorter is no event, milliseconds. */
+/** The default of `latency-monitor-threshold`. */
 const leastDefaultMs = 10;
 const samplesMax = 160;
 
 export type LatencyEvent = 'command' | 'event-loop';
 
 export interface LatencySample {
-  /** Seconds since 1970. */
+  /** Unix time in seconds. */
   readonly at: number;
   readonly milliseconds: number;
 }
 
 interface Series {
-  /** The latest last. */
+  /** Oldest first. */
   readonly samples: LatencySample[];
   most: number;
 }
 
 export class LatencyEvents {
   readonly #series: Map<string, Series> = new Map();
-  /** `latency-monitor-threshold`; infinity: nothing is noted. */
+  /** `latency-monitor-threshold`. Infinity disables recording. */
   leastMs: number = leastDefaultMs;
 
-  /** @param wall milliseconds */
+  /** Records a sample if it reaches the threshold. @param wall wall-clock time in milliseconds */
   note(event: LatencyEvent, milliseconds: number, wall: number): void {
     if (milliseconds < this.leastMs) return;
     const series = this.#series.get(event) ?? { samples: [], most: 0 };
@@ -49,17 +52,17 @@ export class LatencyEvents {
     return [...this.#series.keys()];
   }
 
-  /** The latest last; none if there is no such event. */
+  /** Returns an event's samples, oldest first. An unknown event has none. */
   samplesOf(event: string): readonly LatencySample[] {
     return this.#series.get(event)?.samples ?? [];
   }
 
-  /** The longest since the last reset, milliseconds. */
+  /** Returns an event's maximum latency since the last reset, in milliseconds. */
   mostOf(event: string): number {
     return this.#series.get(event)?.most ?? 0;
   }
 
-  /** @param events all if there are none @returns how many were there */
+  /** Resets the given events, or all if none is given. Returns the number of events reset. */
   reset(events: readonly string[]): number {
     const names = events.length === 0 ? this.names : events;
     return names.filter((name) => this.#series.delete(name)).length;

@@ -1,4 +1,4 @@
-/** The parameters of CONFIG GET and CONFIG SET that say what SLOWLOG, COMMANDLOG and LATENCY keep; of the node that is asked. */
+/** The per-node CONFIG parameters that control SLOWLOG, COMMANDLOG and LATENCY. */
 
 import type { Setting } from '../core/server-context.ts';
 import { integerSetting } from '../server/config-parameters.ts';
@@ -8,7 +8,7 @@ import type { Statistics } from './statistics.ts';
 const off = -1;
 const lengthMost = 100_000;
 
-/** From what on a log keeps calls. */
+/** Returns the parameter for a log's threshold. The value -1 disables the log. */
 function leastSetting(name: string, log: CallLog): Setting {
   const get = (): number => (log.least === Number.POSITIVE_INFINITY ? off : log.least);
   return integerSetting(name, [off, Number.MAX_SAFE_INTEGER], get, (least) => {

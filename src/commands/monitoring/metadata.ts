@@ -1,6 +1,6 @@
 /**
- * Commands that tell what a node was slow at: LATENCY, SLOWLOG, COMMANDLOG (of Valkey) and HOTKEYS (of Redis), as data; see
- * `src/commands/core/command.ts` for what each field means.
+ * Metadata of LATENCY, SLOWLOG, COMMANDLOG (from Valkey) and HOTKEYS (from Redis).
+ * `src/commands/core/command.ts` documents the fields.
  */
 
 import type { CommandSpec } from '../core/command.ts';
@@ -12,7 +12,7 @@ const onAll = 'request_policy:all_nodes';
 const special = `nondeterministic_output ${onAll} response_policy:special`;
 const resets = `${onAll} response_policy:all_succeeded`;
 
-/** A command with subcommands, HELP among them. */
+/** Builds a container command from its subcommands, and adds HELP. */
 function container(
   name: string,
   since: string,

@@ -1,6 +1,6 @@
 /**
- * Logs of single commands, for SLOWLOG and COMMANDLOG: those that took longest to answer, and those whose request or reply was
- * largest. The last of them are kept, with the beginning of their arguments.
+ * Bounded logs of slow commands, large requests and large replies, for SLOWLOG and COMMANDLOG. Each keeps its
+ * most recent entries, with truncated arguments.
  */
 
 import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../../base/bytes.ts';
@@ -13,28 +13,28 @@ const argumentBytesMax = 128;
 
 export interface LoggedCall {
   readonly args: readonly Uint8Array[];
-  /** Of the client. */
+  /** The client's address. */
   readonly address: string;
   readonly name: ByteString;
   readonly user: ByteString;
-  /** Wall time, milliseconds. */
+  /** Wall-clock time in milliseconds. */
   readonly endedAt: number;
-  /** Microseconds from its start to its reply, or bytes. */
+  /** The duration in microseconds, or the size in bytes. */
   readonly amount: number;
 }
 
 interface Entry extends Omit<LoggedCall, 'args'> {
   readonly id: number;
-  /** See `beginningsOf`. */
+  /** See `encodeTruncatedArgs`. */
   readonly beginnings: Uint8Array;
 }
 
 export class CallLog {
-  /** The last first. */
+  /** Newest first. */
   readonly #entries: Entry[] = [];
   readonly #slab: Slab = new Slab();
   #next = 0;
-  /** What reaches it is kept; infinity: nothing is. */
+  /** Calls that reach this amount are logged. Infinity disables the log. */
   least: number;
   #lengthMax = lengthDefault;
 
@@ -61,7 +61,7 @@ export class CallLog {
     return this.#entries.length;
   }
 
-  /** @param user whose commands alone are told; those of all if left out */
+  /** Returns the newest entries. @param user if given, only this user's commands are returned */
   last(count: number, user?: ByteString): readonly RespValue[] {
     const told = this.#entries.filter((entry) => user === undefined || entry.user === user);
     return told.slice(0, count).map(shown);
@@ -73,8 +73,8 @@ export class CallLog {
 }
 
 /**
- * How many arguments there are, and length and first bytes of those that are shown. At an overloaded node each command is slow, so
- * words are made only for who asks.
+ * Encodes the argument count, then the length and first bytes of each retained argument. On an overloaded
+ * node every command is slow, so formatting is deferred until the log is read.
  */
 function beginningsOf(args: readonly Uint8Array[], slab: Slab): Uint8Array {
   const kept = args.length > argumentsMax ? args.slice(0, argumentsMax - 1) : args;

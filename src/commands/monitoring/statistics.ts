@@ -1,6 +1,7 @@
 /**
- * Statistics: how often each command ran, how long it took, how often it failed: for INFO commandstats.
- * Plain arrays by command number, since they are written for every command.
+ * Per-command call counts, latencies and failures, for INFO commandstats and metrics.
+ *
+ * Counters are typed arrays indexed by command, because they are updated on every call.
  */
 
 import { Histogram } from '../../base/histogram.ts';
@@ -12,34 +13,34 @@ import { LatencyEvents } from './latency-events.ts';
 import { CallLog } from './slow-log.ts';
 
 const slowMicroseconds = 10_000;
-/** A request or a reply of so many bytes is logged. */
+/** The default size from which a request or reply is logged. */
 const largeBytes = 128 * 1024;
 
-/** The first calls of a command are all timed, then one in so many. */
+/** The first `timedFirst` calls of a command are all timed, and after that one in `timedEach`. */
 const timedFirst = 64;
 const timedEach = 8;
-/** Whoever looks at what clients do looks again within this, milliseconds. */
+/** Activity tracking stops if `watch` has not been called for this long. */
 const watchedMs = 10_000;
 
-/** Counters since start or the last reset. */
+/** Counters since startup or the last reset. */
 export class Statistics {
   readonly calls: Float64Array;
-  /** Refused before they ran: wrong number of arguments, no password. */
+  /** Calls rejected before execution, such as for wrong arity or missing authentication. */
   readonly rejected: Float64Array;
-  /** Ran and answered with an error. */
+  /** Calls that executed and returned an error. */
   readonly failed: Float64Array;
-  /** By command number; none for what was not called. */
+  /** Indexed by command; undefined for commands that were not called. */
   #latencies: (Histogram | undefined)[] = [];
   readonly #milliseconds: Float64Array;
   commandsProcessed = 0;
   errorReplies = 0;
   keyspaceHits = 0;
   keyspaceMisses = 0;
-  /** By first word of the reply. Bounded: the words are our own. */
+  /** Error counts by prefix. Bounded, because the server defines the prefixes. */
   readonly errorsByCode: Map<string, number> = new Map<string, number>();
-  /** Rate over about the last second; see `sampleRate`. */
+  /** The rate over about the last second; see `sampleRate`. */
   operationsPerSecond = 0;
-  /** The same for what came in and went out, bytes. */
+  /** Network input and output in bytes per second, over the same interval. */
   inputPerSecond = 0;
   outputPerSecond = 0;
   readonly keyCount: KeyCount = new KeyCount();
@@ -49,9 +50,9 @@ export class Statistics {
   readonly largeRequests: CallLog = new CallLog(largeBytes);
   readonly largeReplies: CallLog = new CallLog(largeBytes);
   readonly latencyEvents: LatencyEvents = new LatencyEvents();
-  /** Which keys cost most: while it is counted, and afterwards until it is forgotten. */
+  /** The current or last HOTKEYS session, kept until HOTKEYS RESET. */
   keyUsage: KeyUsage | undefined;
-  /** What clients do now; undefined while nobody looks. */
+  /** Live client activity; undefined while it is not being observed. */
   activity: Activity | undefined;
   #watchedAt = 0;
   #sampledAt = 0;
@@ -59,7 +60,7 @@ export class Statistics {
   #sampledInput = 0;
   #sampledOutput = 0;
 
-  /** @param commandCount how many commands the table has. */
+  /** @param commandCount the size of the command table */
   constructor(commandCount: number) {
     this.calls = new Float64Array(commandCount);
     this.rejected = new Float64Array(commandCount);
@@ -67,7 +68,7 @@ export class Statistics {
     this.#milliseconds = new Float64Array(commandCount);
   }
 
-  /** Whether the next call that is counted is one to be timed. */
+  /** Returns true if the next call of this command will be timed. */
   isTimedNext(index: number): boolean {
     const count = this.calls[index]! + 1;
     return (
@@ -78,14 +79,17 @@ export class Statistics {
     );
   }
 
-  /** Counts a call; true if it is one to be timed. Looking at the clock costs more than counting. */
+  /**
+   * Counts a call, and returns true if it should be timed. Timing is sampled because reading the clock costs
+   * more than counting.
+   */
   countCall(index: number): boolean {
     const timed = this.isTimedNext(index);
     this.calls[index]!++;
     return timed;
   }
 
-  /** Notes how long a call took from start to reply, with the quorum's answer waited for. */
+  /** Records a call's latency from start to reply, including the wait for a quorum. */
   noteTime(index: number, milliseconds: number): void {
     let latencies = this.#latencies[index];
     if (latencies === undefined) {
@@ -97,7 +101,7 @@ export class Statistics {
     this.activity?.noteTime(index, milliseconds);
   }
 
-  /** Somebody looks at what clients do: it is counted from now on, until nobody has looked for ten seconds. */
+  /** Starts or extends activity tracking. It stops ten seconds after the last call. */
   watch(now: number): Activity {
     this.#watchedAt = now;
     this.activity ??= new Activity(now);
@@ -105,32 +109,32 @@ export class Statistics {
     return this.activity;
   }
 
-  /** The mean time of the timed calls, milliseconds; 0 before the first. */
+  /** Returns the mean latency of the timed calls in milliseconds, or 0 if there are none. */
   meanMilliseconds(index: number): number {
     const timed = this.#latencies[index]?.total ?? 0;
     return timed === 0 ? 0 : this.#milliseconds[index]! / timed;
   }
 
-  /** How long the timed calls took, microseconds; undefined before the first. */
+  /** Returns the latency histogram of the timed calls in microseconds, or undefined if there are none. */
   latenciesOf(index: number): Histogram | undefined {
     return this.#latencies[index];
   }
 
-  /** @param indices of commands; of all if left out */
+  /** Clears the latency histograms of the given commands, or of all commands. */
   forgetLatencies(indices?: readonly number[]): void {
     if (indices === undefined) this.#latencies = [];
     else for (const index of indices) this.#latencies[index] = undefined;
   }
 
-  /** An error reply with this first word was given. */
+  /** Counts an error reply by its prefix. */
   noteError(code: string): void {
     this.errorReplies++;
     this.errorsByCode.set(code, (this.errorsByCode.get(code) ?? 0) + 1);
   }
 
   /**
-   * Called about once a second by the server, with monotonic time, to measure rates.
-   * @param inputBytes, outputBytes since its start, or since the last reset
+   * Updates the rates. The server calls it about once per second, with monotonic time.
+   * @param inputBytes, outputBytes totals since startup or the last reset
    */
   sampleRate(now: number, inputBytes = 0, outputBytes = 0): void {
     if (now - this.#watchedAt > watchedMs) this.activity = undefined;

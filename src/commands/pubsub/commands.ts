@@ -1,8 +1,8 @@
 /**
- * Publish and subscribe: SUBSCRIBE and its kin, PUBLISH, PUBSUB.
+ * Pub/Sub commands: SUBSCRIBE and its variants, PUBLISH and PUBSUB.
  *
- * A connection that speaks RESP2 and has subscriptions may say little else, since its replies could not be told from
- * messages: `refusalOfListener`.
+ * A RESP2 connection with subscriptions accepts only a few commands, because it could not distinguish replies
+ * from messages (`subscribedModeError`).
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
@@ -19,7 +19,7 @@ import type { QueuedCommand } from '../core/queued-commands.ts';
 import type { Session } from '../core/session.ts';
 import { Listener } from '../core/subscriber.ts';
 
-/** The longest channel, as of keys: what fits in the messages between nodes. */
+/** The longest channel name that fits in a peer message. */
 const nameBytesMax = 65_000;
 
 const allowed: ReadonlySet<string> = new Set([
@@ -34,12 +34,14 @@ const allowed: ReadonlySet<string> = new Set([
   'reset',
 ]);
 
-/** Whether all that is sent to a connection is taken for messages. */
+/**
+ * Returns true if the connection is in RESP2 subscribed mode, where the client treats all output as messages.
+ */
 export function onlyListens({ protocol, listener }: Session): boolean {
   return protocol === 2 && listener !== undefined && listener.size > 0;
 }
 
-/** Why a connection that only listens may not say this; undefined if it may. */
+/** Returns an error if the connection is in subscribed mode and the command is not allowed there. */
 export function refusalOfListener(session: Session, { fullName }: Command): ErrorReply | undefined {
   if (!onlyListens(session) || allowed.has(fullName)) return undefined;
   return errorReply(
@@ -48,8 +50,9 @@ export function refusalOfListener(session: Session, { fullName }: Command): Erro
 }
 
 /**
- * A call starts: messages that reach its connection from now on are sent behind its reply. Commands that may wait without a
- * limit hold nothing back; they are barriers, so no earlier reply is outstanding.
+ * Called when a call starts: messages that reach its connection from now on are sent after its reply.
+ * Commands that may block indefinitely hold back no messages; they are barriers, so no earlier reply is
+ * outstanding.
  */
 export function holdMessagesBehind(call: Call): void {
   const { session, command, context } = call;
@@ -64,7 +67,7 @@ export function holdMessagesBehind(call: Call): void {
   call.complete = listener.order.start(call.complete);
 }
 
-/** What is wrong with a name, if anything is. */
+/** Returns an error if the channel or pattern is too long. */
 function problemOf(kind: TopicKind, name: ByteString): ErrorReply | undefined {
   const most = kind === TOPIC_PATTERN ? PATTERN_CHARS_MAX : nameBytesMax;
   if (name.length <= most) return undefined;
@@ -77,7 +80,7 @@ function checkName(kind: TopicKind, name: ByteString): void {
   if (problem !== undefined) refuse(problem);
 }
 
-/** Replies to SUBSCRIBE and UNSUBSCRIBE are messages: they are sent whatever CLIENT REPLY says. */
+/** Replies to SUBSCRIBE and UNSUBSCRIBE are push messages, so they are sent regardless of CLIENT REPLY. */
 function answer(call: Call, replies: readonly RespValue[]): void {
   call.muted = false;
   call.reply(replies.length === 1 ? replies[0]! : new Replies(replies));
@@ -103,9 +106,9 @@ function subscribing(kind: TopicKind, word: string): (call: Call) => void {
           return new PushReply([word, bytesOf(name), listener.countOf(kind)]);
         });
       });
-      // All are subscribed before the first is answered, since that lets others begin.
+      // Register all subscriptions before the first reply, because a reply lets later commands start.
       for (const [at, { call }] of asked.entries()) answer(call, answers[at]!);
-      // It ended while other nodes were told.
+      // The connection closed while the other nodes were being notified.
       if (session.closed) listener.end();
     });
   };
@@ -158,8 +161,8 @@ function listing(kind: TopicKind): (call: Call) => void {
 }
 
 /**
- * Subscribers of each name in the whole cluster. Of a shard channel only the node tells them that CLUSTER SLOTS shows as
- * the master of its slot: clients of a cluster ask all nodes and add up.
+ * Counts the subscribers of each channel across the cluster. For a shard channel only the slot's master in
+ * CLUSTER SLOTS reports the count, because cluster clients ask all nodes and sum the replies.
  */
 function counting(kind: TopicKind): (call: Call) => void {
   return (call) => {

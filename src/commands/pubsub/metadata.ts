@@ -1,4 +1,4 @@
-/** The command table: publish and subscribe, see `commands.ts`. */
+/** Metadata of the Pub/Sub commands. See `commands.ts`. */
 
 import type { CommandSpec } from '../core/command.ts';
 
