@@ -1,21 +1,22 @@
 /**
- * Account: a user as a node knows them now. Connections hold on to it, and go by what it says at each command.
+ * An account is a node's current view of a user. Connections hold a reference to it and consult it on every
+ * command.
  */
 
 import type { ByteString } from '../base/bytes.ts';
 import { Rights } from './permissions.ts';
 import type { UserRules } from './user-rules.ts';
 
-/** The user of whoever says no name. */
+/** The user of connections that give no username. */
 export const DEFAULT_USER = 'default';
 
 export class Account {
   readonly name: ByteString;
-  /** What they may do; undefined if that is everything. */
+  /** The user's permissions; undefined if the user is unrestricted. */
   rights: Rights | undefined = undefined;
-  /** Several, if they were changed at several nodes at the same time: what all of them allow is allowed. */
+  /** One rule set per concurrent version of the user. An action is allowed only if all of them allow it. */
   rules: readonly UserRules[] = [];
-  /** They were deleted. */
+  /** True once the user has been deleted. */
   isGone = false;
 
   constructor(name: ByteString, rules: readonly UserRules[] = []) {
@@ -23,7 +24,7 @@ export class Account {
     if (rules.length > 0) this.use(rules);
   }
 
-  /** Who is known by their rights alone, and cannot come in. */
+  /** Creates an account that has only permissions and cannot log in. */
   static of(rights: Rights): Account {
     const account = new Account(rights.user);
     account.rights = rights;
@@ -35,29 +36,29 @@ export class Account {
     this.rights = rules.every(({ isUnlimited }) => isUnlimited) ? undefined : new Rights(this.name, rules);
   }
 
-  /** They may do nothing any more. */
+  /** Marks the user as deleted, and revokes all permissions. */
   end(): void {
     this.isGone = true;
     this.rules = [];
     this.rights = new Rights(this.name, []);
   }
 
-  /** Whether they may be told the name of a key. */
+  /** Returns true if the user may see the name of a key. */
   showsKey(key: ByteString): boolean {
     return this.rights === undefined || this.rights.showsKey(key);
   }
 
-  /** Whether connections are this user's without a word. */
+  /** True if the user is enabled and needs no password. */
   get isOpen(): boolean {
     return this.rules.length > 0 && this.rules.every(({ isOn, isOpen }) => isOn && isOpen);
   }
 
   accepts(password: Uint8Array): boolean {
-    // All of them are asked, so that the time says nothing of which refused.
+    // Check every rule set, so that timing does not reveal which one rejected the password.
     const accepted = this.rules.filter((rules) => rules.accepts(password)).length;
     return accepted > 0 && accepted === this.rules.length;
   }
 }
 
-/** Who owns the node, and needs no name: a program that has it in its own process. */
+/** The unrestricted account of an application that embeds the node. */
 export const OWNER: Account = new Account(DEFAULT_USER);

@@ -1,13 +1,13 @@
 /**
- * What a command does with each of its keys, told from the table: `keys.flags` as COMMAND INFO has them. Of three commands
- * it depends on their arguments.
+ * Derives the access that a command needs to each key from the command table (`keys.flags`, as in COMMAND
+ * INFO). For SET and BITFIELD it also depends on the arguments.
  */
 
 import { byteString } from '../base/bytes.ts';
 import type { KnownCommand } from './known-command.ts';
 import { ACCESS_READ, ACCESS_WRITE } from './selector.ts';
 
-/** Of the first key, and of the others. */
+/** The access needed to the first key, and to the other keys. */
 type Uses = readonly [first: number, others: number];
 
 function isWord(bytes: Uint8Array, word: string): boolean {
@@ -16,7 +16,7 @@ function isWord(bytes: Uint8Array, word: string): boolean {
 
 const usesOf: WeakMap<KnownCommand, Uses> = new WeakMap();
 
-/** Bits of `ACCESS_…`. Whether a key is there, or what it is, takes none of them. */
+/** Returns the `ACCESS_…` bits for a set of key flags. Reading only a key's existence or type needs none. */
 function accessOf(flags: string): number {
   const words = flags.split(' ');
   const isWritten = ['insert', 'update', 'delete'].some((word) => words.includes(word));
@@ -36,12 +36,12 @@ function usesOfTable(command: KnownCommand): Uses {
 const write: Uses = [ACCESS_WRITE, ACCESS_WRITE];
 const read: Uses = [ACCESS_READ, ACCESS_READ];
 
-/** SET reads with GET alone. */
+/** SET needs read access only with the GET option. */
 function usesOfSet(command: KnownCommand, args: readonly Uint8Array[]): Uses {
   return args.some((arg, at) => at > 2 && isWord(arg, 'GET')) ? usesOfTable(command) : write;
 }
 
-/** BITFIELD reads alone where it has nothing but GET. */
+/** BITFIELD is read-only if all its operations are GET. */
 function usesOfBitfield(command: KnownCommand, args: readonly Uint8Array[]): Uses {
   let at = 2;
   while (at < args.length) {
@@ -57,12 +57,12 @@ const variable: ReadonlyMap<string, (command: KnownCommand, args: readonly Uint8
   ['bitfield', usesOfBitfield],
 ]);
 
-/** Whether a command names keys, and not places for channels. */
+/** Returns true if a command's key arguments are keys, rather than shard channels. */
 export function hasKeys({ spec }: KnownCommand): boolean {
   return spec.keys !== undefined && spec.keys.flags !== 'not_key';
 }
 
-/** What a command that has keys does with them. */
+/** Returns the access that a command needs to its keys. The command must have keys. */
 export function keyUsesOf(command: KnownCommand, args: readonly Uint8Array[]): Uses {
   return variable.get(command.fullName)?.(command, args) ?? usesOfTable(command);
 }

@@ -1,17 +1,17 @@
 /**
- * What rights need to know of the table of commands (`src/commands/metadata.ts`), which stands above: a `Command` and a
- * `CommandTable` have it.
+ * The view of the command table (`src/commands/metadata.ts`) that permission checks need. The table is in a
+ * higher layer, whose `Command` and `CommandTable` satisfy these interfaces.
  */
 
 export interface KnownCommand {
-  /** Its number, below that of all commands. */
+  /** The command's position in `KnownCommands.all`. */
   readonly index: number;
-  /** `get`, `client|list`. */
+  /** For example `get` or `client|list`. */
   readonly fullName: string;
-  /** Strangers may give it too: AUTH, say. */
+  /** Allowed before authentication, like AUTH. */
   readonly beforeAuth: boolean;
   readonly spec: {
-    /** Without `@`, apart by spaces. */
+    /** Space-separated, without `@`. */
     readonly categories: string;
     readonly keys?: { readonly flags: string };
     readonly channels?: 'publish' | 'subscribe' | 'pattern';
@@ -20,8 +20,8 @@ export interface KnownCommand {
 }
 
 export interface KnownCommands {
-  /** Commands and subcommands together, by their `index`. */
+  /** All commands and subcommands, by `index`. */
   readonly all: readonly KnownCommand[];
-  /** The command of `get` or `client|list`. */
+  /** Finds a command by its full name, such as `get` or `client|list`. */
   findFull(fullName: string): KnownCommand | undefined;
 }

@@ -10,19 +10,22 @@
 
 import { isLoopback } from '../base/loopback.ts';
 
-/** Failures of one address that are not delayed. */
+/** The number of failures per address that are not delayed. */
 export const LOGIN_BURST = 20;
-/** After those, one failure in so many milliseconds. */
+/** After the burst, one failure is allowed per interval. */
 export const LOGIN_INTERVAL_MS = 50;
-/** Attempts that wait in one bucket. The last waits 6.4 s, less than the handshake timeout of a RESP connection. */
+/**
+ * Limits the attempts queued in one bucket. The last waits 6.4 s, less than the handshake timeout of a RESP
+ * connection.
+ */
 export const LOGIN_QUEUE_MAX = 128;
-/** Attempts that wait in all buckets. */
+/** Limits the attempts queued across all buckets. */
 export const LOGIN_WAITING_MAX = 2048;
 /** Beyond this, the bucket with the oldest failure is dropped. */
 export const LOGIN_BUCKETS_MAX = 10_000;
 
 export interface LoginThrottlePorts {
-  /** Monotonic, milliseconds. */
+  /** Returns monotonic time in milliseconds. */
   now(): number;
   /** Calls `check` on each later tick until it returns true. */
   poll(check: () => boolean): void;
@@ -38,7 +41,7 @@ export interface LoginAttempt {
 }
 
 interface Bucket {
-  /** When it will be full again, monotonic milliseconds. */
+  /** When the bucket will be full again, in monotonic milliseconds. */
   fullAt: number;
   readonly queue: LoginAttempt[];
 }
@@ -66,7 +69,10 @@ export class LoginThrottle {
     return true;
   }
 
-  /** Checks an attempt now or when its turn comes. @returns false if too many wait: it is never checked */
+  /**
+   * Checks an attempt now, or queues it. @returns false if the queue is full; the attempt is then never
+   * checked
+   */
   submit(attempt: LoginAttempt): boolean {
     if (this.tryNow(attempt)) return true;
     const bucket = this.#bucketOf(attempt)!;

@@ -1,12 +1,13 @@
 /**
- * Rights: the one place where it is asked whether somebody may do something.
+ * Permissions: the single place where access is decided.
  *
- * Every way in asks here before anything is done: Redis clients, commands of a transaction when they are queued and again
- * when they are carried out, those that a script calls, HTTP. What is asked for is told by the table of commands, so a new
- * command is checked as soon as it stands there. Who may do everything has no `Rights`: that is all it costs them.
+ * Every entry point checks here before acting: Redis commands, MULTI/EXEC commands (when queued and again
+ * when executed), commands called by scripts, and HTTP requests. The access that a command needs comes from
+ * the command table, so a new command is checked as soon as it is added there. An unrestricted user has no
+ * `Permissions` object and skips the checks.
  *
- * A user who was changed at two nodes at the same time has several rules, and may do what all of them allow: so a right
- * that was taken away is not given back by whatever else was said meanwhile.
+ * A user who was changed concurrently on two nodes has several rule sets, and may do only what all of them
+ * allow. A concurrent change therefore cannot undo a revocation.
  */
 
 import { type ByteString, byteString, bytesOf, utf8Text } from '../base/bytes.ts';
@@ -17,29 +18,29 @@ import type { KnownCommand, KnownCommands } from './known-command.ts';
 import type { Selector } from './selector.ts';
 import { type Digests, UserRules } from './user-rules.ts';
 
-/** Why something is refused, in the words of ACL LOG. */
+/** The reason for a denial, as ACL LOG reports it. */
 export type DenialReason = 'command' | 'key' | 'channel' | 'auth';
 
 export interface Denial {
   readonly reason: DenialReason;
-  /** The command, key or channel that was refused. */
+  /** The command, key or channel that was denied. */
   readonly object: ByteString;
 }
 
-/** Of several selectors that refuse, the reason of the one that came furthest is told. */
+/** If several selectors deny a request, the reason that comes last in this order is reported. */
 const order: readonly DenialReason[] = ['command', 'key', 'auth', 'channel'];
 
-/** A command that somebody wants to give. */
+/** A command to be checked. */
 export interface Asked {
   readonly command: KnownCommand;
-  /** Its name first. */
+  /** Including the command name. */
   readonly args: readonly Uint8Array[];
-  /** Those among the arguments, as they stand there. */
+  /** The key arguments, without a database prefix. */
   readonly keys: readonly ByteString[];
 }
 
 interface Refused extends Denial {
-  /** The place of the key or channel among those of the command. */
+  /** The index of the denied key or channel among those of the command. */
   readonly at: number;
 }
 
@@ -47,13 +48,13 @@ export class Rights {
   readonly user: ByteString;
   readonly #rules: readonly UserRules[];
 
-  /** @param rules all must allow what is asked for; without any nothing is allowed */
+  /** @param rules every rule set must allow a request; an empty list allows nothing */
   constructor(user: ByteString, rules: readonly UserRules[]) {
     this.user = user;
     this.#rules = rules;
   }
 
-  /** Why a command is refused; undefined if it is not. */
+  /** Returns the reason why a command is denied, or undefined if it is allowed. */
   denialOf(asked: Asked): Denial | undefined {
     if (this.#rules.length === 0) return { reason: 'command', object: asked.command.fullName };
     for (const rules of this.#rules) {
@@ -63,7 +64,7 @@ export class Rights {
     return undefined;
   }
 
-  /** Whether its name may be told: who may do nothing with a key needs not know that it is there. */
+  /** Returns true if the user may see a key's name, which requires some permission on the key. */
   showsKey(key: ByteString): boolean {
     return this.#allow((selector) => selector.allowsKey(key, 0));
   }
@@ -72,7 +73,7 @@ export class Rights {
     return this.#allow((selector) => selector.allowsChannel(channel, isPattern));
   }
 
-  /** Whether a command may read keys that it does not name. */
+  /** Returns true if a command may read keys that it does not name. */
   readsAllKeys({ command, args }: Pick<Asked, 'command' | 'args'>): boolean {
     return this.#allow((selector) => selector.readsAllKeys && allowsCommand(selector, command, args));
   }
@@ -81,7 +82,7 @@ export class Rights {
     return this.#rules.length > 0 && this.#rules.every(({ selectors }) => selectors.some(isAllowedBy));
   }
 
-  /** For the node that carries out a script. */
+  /** Serializes the permissions for the node that runs a script. */
   encode(): Uint8Array {
     return packWords([bytesOf(this.user), ...this.#rules.map((rules) => rules.encode())]);
   }
@@ -94,7 +95,7 @@ export class Rights {
   }
 }
 
-/** What a script may do has nothing to do with passwords. */
+/** Permissions sent with a script are never used to check a password. */
 const noDigests: Digests = { sha256: () => '', passwordDigest: undefined };
 
 function allowsCommand(selector: Selector, command: KnownCommand, args: readonly Uint8Array[]): boolean {
@@ -133,7 +134,10 @@ function shown(text: ByteString): string {
   return utf8Text(bytesOf(text));
 }
 
-/** What a refusal is called, as Redis 7.2 says it. @param isNamed the key or channel is told, which whoever asks must know */
+/**
+ * Formats a denial as Redis 7.2 does.
+ * @param isNamed include the key or channel; only for callers that already know it
+ */
 export function wordsOfDenial({ reason, object }: Denial, user: ByteString, isNamed = false): string {
   if (reason === 'command') {
     return `User ${shown(user)} has no permissions to run the '${shown(object)}' command`;
@@ -142,7 +146,7 @@ export function wordsOfDenial({ reason, object }: Denial, user: ByteString, isNa
   return `User ${shown(user)} has no permissions to access the '${shown(object)}' ${reason}`;
 }
 
-/** The reply to a command that was refused. */
+/** Returns the NOPERM reply for a denial. */
 export function replyOfDenial(denial: Denial, user: ByteString): ErrorReply {
   return new ErrorReply('NOPERM', wordsOfDenial(denial, user));
 }

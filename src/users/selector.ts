@@ -1,16 +1,16 @@
 /**
- * Selector: a set of rights, as rules of ACL SETUSER write it down: which commands, on which keys, which channels.
+ * A selector is a set of permissions on commands, keys and channels, defined by ACL SETUSER rules.
  *
- * A user has one of their own and any number in brackets; a command is allowed if one of them allows all of it. Rules are
- * applied one after the other, as Redis 7.2 does it, and kept as they were written: so a rule about a category also holds
- * for commands that a later release adds to it.
+ * A user has a root selector and any number of additional ones in parentheses. A command is allowed if a
+ * single selector allows it with all its keys and channels. Rules are applied in order, as in Redis 7.2, and
+ * are stored as written, so a category rule also covers commands that a later release adds to the category.
  */
 
 import { type ByteString, byteString } from '../base/bytes.ts';
 import { matchesGlob, PATTERN_CHARS_MAX } from '../base/glob.ts';
 import type { KnownCommand, KnownCommands } from './known-command.ts';
 
-/** What may be done with a key. */
+/** Key access bits. */
 export const ACCESS_READ = 1;
 export const ACCESS_WRITE = 2;
 const accessAll = 3;
@@ -20,7 +20,7 @@ interface KeyPattern {
   access: number;
 }
 
-/** Why a rule was not taken, as ACL SETUSER says it. */
+/** The errors of ACL SETUSER for an invalid rule. */
 export const RULE_UNKNOWN = 'Unknown command or category name in ACL';
 export const RULE_SYNTAX = 'Syntax error';
 const ruleAllKeys =
@@ -32,14 +32,17 @@ const ruleLongPattern = `A pattern may have ${PATTERN_CHARS_MAX} bytes`;
 
 const spaces = /[\0\t\n\v\f\r ]/;
 
-/** Names and patterns with spaces in them could not be told from several. */
+/**
+ * Returns true if the text contains whitespace or NUL, which would make a name or pattern ambiguous in a rule
+ * list.
+ */
 export function hasSpaces(text: ByteString): boolean {
   return spaces.test(text);
 }
 
 const categoriesOf: WeakMap<KnownCommand, ReadonlySet<string>> = new WeakMap();
 
-/** The categories of a command, without `@`. */
+/** Returns the categories of a command, without `@`. */
 export function categoriesOfCommand(command: KnownCommand): ReadonlySet<string> {
   let categories = categoriesOf.get(command);
   if (categories === undefined) {
@@ -51,15 +54,18 @@ export function categoriesOfCommand(command: KnownCommand): ReadonlySet<string> 
 
 export class Selector {
   readonly #table: KnownCommands;
-  /** Whether commands that are not known yet are allowed: the rules begin with all. */
+  /** True if the rules start with `+@all`, which also allows future commands. */
   #isOpen = false;
   /** Every command is allowed. */
   #isWhole = false;
-  /** Rules about commands since the last about all of them: `+get`, `-@write`; by what follows the sign. */
+  /**
+   * The command rules since the last `+@all` or `-@all` (`+get`, `-@write`), keyed by the text after the
+   * sign.
+   */
   readonly #rules: Map<string, string> = new Map();
-  /** By `Command.index`: 1 where it is allowed. */
+  /** Indexed by `Command.index`: 1 if the command is allowed. */
   readonly #allowed: Uint8Array;
-  /** First arguments with which a command is allowed that otherwise is not, in small letters. */
+  /** The lowercase first arguments with which an otherwise denied command is allowed. */
   readonly #firstArguments: Map<number, Set<string>> = new Map();
   #isOfAllKeys = false;
   readonly #patterns: Map<ByteString, KeyPattern> = new Map();
@@ -71,17 +77,18 @@ export class Selector {
     this.#allowed = new Uint8Array(table.all.length);
   }
 
-  /** Nothing is refused. */
+  /** True if everything is allowed. */
   get isUnlimited(): boolean {
     return this.#isWhole && this.#isOfAllKeys && this.#isOfAllChannels;
   }
 
-  // Rules.
+  // Applying rules.
 
   /**
    * Applies a rule.
-   * @param isKept it was taken once, perhaps by a later release: what is unknown in it concerns nobody here
-   * @returns why not, or undefined
+   * @param isStored the rule was accepted earlier, perhaps by a newer release, so an unknown command or
+   *   category is not an error
+   * @returns the error message, or undefined
    */
   apply(rule: ByteString, isKept = false): string | undefined {
     const word = rule.toLowerCase();
@@ -146,7 +153,7 @@ export class Selector {
     return undefined;
   }
 
-  /** `+get`, `-config|set`, `+select|0`. */
+  /** Applies a command rule: `+get`, `-config|set` or `+select|0`. */
   #command(word: string): string | undefined {
     const isAllowed = word[0] === '+';
     const name = word.slice(1);
@@ -174,12 +181,12 @@ export class Selector {
     return undefined;
   }
 
-  /** The command of `get` or `config|set`, in small letters. */
+  /** Finds a command by its lowercase full name, such as `get` or `config|set`. */
   #find(name: string): KnownCommand | undefined {
     return this.#table.findFull(name);
   }
 
-  /** `+@read`. */
+  /** Applies a category rule, such as `+@read`. */
   #category(word: string): string | undefined {
     const category = word.slice(2);
     const all = this.#table.all.filter((command) => categoriesOfCommand(command).has(category));
@@ -196,20 +203,21 @@ export class Selector {
     if (!isAllowed) this.#isWhole = false;
   }
 
-  /** Writes a rule down in place of those that it overrules. */
+  /** Records a rule, and removes the rules that it overrides. */
   #note(rule: string): void {
     const name = rule.slice(1);
     this.#rules.delete(name);
-    // Nothing stands below a subcommand or a first argument, of which there may be any number.
+    // Skip the scan for subcommand and first-argument rules: they override no others, and their number is
+    // unbounded.
     if (!name.includes('|')) {
       for (const other of this.#rules.keys()) if (other.startsWith(`${name}|`)) this.#rules.delete(other);
     }
     this.#rules.set(name, rule);
   }
 
-  // What it comes to.
+  // Descriptions and checks.
 
-  /** As ACL GETUSER tells it: `-@all +get`. */
+  /** The command rules as ACL GETUSER reports them: `-@all +get`. */
   get commands(): string {
     return [this.#isOpen ? '+@all' : '-@all', ...this.#rules.values()].join(' ');
   }
@@ -224,26 +232,28 @@ export class Selector {
     return this.#isOfAllChannels ? '&*' : [...this.#channels].map((channel) => `&${channel}`).join(' ');
   }
 
-  /** Rules that make it of a new one: as ACL LIST shows it. */
+  /** The rules that rebuild this selector from an empty one, as ACL LIST shows them. */
   get words(): readonly ByteString[] {
     const { keys, channels, commands } = this;
     const ofChannels = this.#isOfAllChannels ? channels : `resetchannels ${channels}`;
     return `${keys} ${ofChannels} ${commands}`.split(' ').filter((word) => word !== '');
   }
 
-  /** The same to the letter: a pattern `*` among others is not all keys, to which no pattern can be added. */
+  /**
+   * Like `tokens`, but lossless: a `*` pattern differs from `allkeys`, after which no pattern can be added.
+   */
   get keptWords(): readonly ByteString[] {
     return this.#isOfAllKeys ? this.words : this.words.map((word) => (word === '~*' ? '%RW~*' : word));
   }
 
-  /** @param first the first argument, if there is one */
+  /** @param first the command's first argument, if any */
   allowsCommand({ index }: KnownCommand, first: Uint8Array | undefined): boolean {
     if (this.#allowed[index] === 1) return true;
     const allowed = this.#firstArguments.get(index);
     return allowed !== undefined && first !== undefined && allowed.has(byteString(first).toLowerCase());
   }
 
-  /** @param access bits of what is done with the key; none where only its being there is asked for */
+  /** @param access the `ACCESS_…` bits needed; 0 if only the key's existence or type is read */
   allowsKey(key: ByteString, access: number): boolean {
     if (this.#isOfAllKeys) return true;
     for (const each of this.#patterns.values()) {
@@ -252,12 +262,12 @@ export class Selector {
     return false;
   }
 
-  /** Whether all keys may be read: those that are not known before (SORT with BY or GET). */
+  /** True if every key may be read, as SORT with BY or GET requires. */
   get readsAllKeys(): boolean {
     return this.#isOfAllKeys || ((this.#patterns.get('*')?.access ?? 0) & ACCESS_READ) !== 0;
   }
 
-  /** @param isPattern of PSUBSCRIBE: it must be among the patterns as it stands */
+  /** @param isPattern a PSUBSCRIBE pattern, which must equal an allowed pattern literally */
   allowsChannel(channel: ByteString, isPattern: boolean): boolean {
     if (this.#isOfAllChannels) return true;
     if (isPattern) return this.#channels.has(channel);

@@ -1,9 +1,9 @@
 /**
- * The rules of one user: whether they may come in, by which passwords, and what they may do. ACL SETUSER changes them word by
- * word, as Redis 7.2 does.
+ * The rules of one user: whether the user is enabled, the passwords, and the selectors. ACL SETUSER applies
+ * rules one at a time, as in Redis 7.2.
  *
- * Of passwords only their SHA-256 is kept. The default user may also have that of the configuration, whatever it is at
- * each node: so it is at first.
+ * Only the SHA-256 digests of passwords are stored. The `configpass` rule, which the default user has
+ * initially, accepts the password in each node's own configuration.
  */
 
 import { type ByteString, byteString, bytesOf } from '../base/bytes.ts';
@@ -12,11 +12,11 @@ import { splitInline } from '../resp/inline.ts';
 import type { KnownCommands } from './known-command.ts';
 import { RULE_SYNTAX, Selector } from './selector.ts';
 
-/** What rules need of the world around: `ServerFacts` has it. */
+/** The hashing and configuration that rules depend on. `ServerFacts` implements it. */
 export interface Digests {
-  /** SHA-256 in 64 small hex digits. */
+  /** Returns the SHA-256 digest as 64 lowercase hex digits. */
   sha256(bytes: Uint8Array): string;
-  /** That of the password of the configuration, or undefined if it has none. */
+  /** The digest of the configured password, or undefined if none is configured. */
   readonly passwordDigest: string | undefined;
 }
 
@@ -25,7 +25,7 @@ const ruleDigest =
 const ruleNoPassword = 'The password you are trying to remove from the user does not exist';
 const digestPattern = /^[0-9a-f]{64}$/;
 
-/** The password is that of the configuration; none is asked for where that has none. A word of ours. */
+/** A Dure-specific rule: accept the configured password, or require none if none is configured. */
 const configured = 'configpass';
 
 export class UserRules {
@@ -33,13 +33,13 @@ export class UserRules {
   readonly #digests: Digests;
   isOn = false;
   #isWithoutPassword = false;
-  /** RESTORE need not look into what it is given: noted only, it always does. */
+  /** The `skip-sanitize-payload` flag. It is only reported: RESTORE always validates its payload. */
   #isTrusting = false;
-  /** They have the password of the configuration. */
+  /** The `configpass` rule is in effect. */
   #isConfigured = false;
-  /** SHA-256, in hex digits. */
+  /** SHA-256 digests in hex. */
   readonly #passwords: Set<string> = new Set();
-  /** Their own, and those in brackets. */
+  /** The root selector, followed by those in parentheses. */
   selectors: Selector[];
 
   constructor(table: KnownCommands, digests: Digests) {
@@ -48,14 +48,14 @@ export class UserRules {
     this.selectors = [new Selector(table)];
   }
 
-  /** Whoever says no name, before somebody says otherwise: everything, with the password of the configuration. */
+  /** Returns the initial rules of the default user: all permissions, with the configured password. */
   static ofDefault(table: KnownCommands, digests: Digests): UserRules {
     const rules = new UserRules(table, digests);
     for (const word of ['on', configured, '~*', '&*', '+@all']) rules.apply(word);
     return rules;
   }
 
-  // Rules.
+  // Applying rules.
 
   /** See `Selector.apply`. */
   apply(rule: ByteString, isKept = false): string | undefined {
@@ -138,9 +138,9 @@ export class UserRules {
     return undefined;
   }
 
-  // What they come to.
+  // Descriptions and checks.
 
-  /** Anybody may be this user, without a password. */
+  /** True if no password is required. */
   get isOpen(): boolean {
     if (this.#isWithoutPassword) return true;
     return this.#isConfigured && this.#digests.passwordDigest === undefined && this.#passwords.size === 0;
@@ -154,19 +154,19 @@ export class UserRules {
     for (const known of this.#passwords) if (isSameDigest(known, digest)) isKnown = true;
     const { passwordDigest } = this.#digests;
     if (!this.#isConfigured || passwordDigest === undefined) return isKnown;
-    // Node and programs often read it from the same file: a line end behind it counts for nothing.
+    // Ignore a trailing newline, because nodes and applications often read the password from the same file.
     const plain = withoutLineEnd(password);
     return isSameDigest(passwordDigest, this.#digests.sha256(plain)) || isKnown;
   }
 
-  /** SHA-256 of their passwords. */
+  /** The SHA-256 digests of the user's passwords. */
   get passwords(): readonly string[] {
     const { passwordDigest } = this.#digests;
     const isListed = passwordDigest === undefined || this.#passwords.has(passwordDigest);
     return !this.#isConfigured || isListed ? [...this.#passwords] : [passwordDigest, ...this.#passwords];
   }
 
-  /** As ACL GETUSER lists them. */
+  /** The flags as ACL GETUSER lists them. */
   get flags(): readonly string[] {
     const flags = [this.isOn ? 'on' : 'off'];
     if (this.isOpen) flags.push('nopass');
@@ -174,19 +174,19 @@ export class UserRules {
     return flags;
   }
 
-  /** Rules that make this user of a new one: as ACL LIST shows it. */
+  /** The rules that rebuild this user from a new one, as ACL LIST shows them. */
   get line(): ByteString {
     const [own, ...others] = this.selectors.map(({ words }) => words.join(' '));
     const passwords = this.passwords.map((digest) => `#${digest}`);
     return [...this.flags, ...passwords, own!, ...others.map((selector) => `(${selector})`)].join(' ');
   }
 
-  /** Nothing is refused to this user. */
+  /** True if the user is allowed everything. */
   get isUnlimited(): boolean {
     return this.selectors.some(({ isUnlimited }) => isUnlimited);
   }
 
-  // As other nodes are told of them.
+  // Serializes the rules for other nodes.
 
   encode(): Uint8Array {
     const passwords = [...this.#passwords].map((digest) => `#${digest}`);
@@ -212,7 +212,7 @@ export class UserRules {
   }
 }
 
-/** In a time that does not depend on how nearly. */
+/** Compares two digests in constant time. */
 function isSameDigest(a: string, b: string): boolean {
   let difference = a.length ^ b.length;
   for (let at = 0; at < a.length; at++) difference |= a.charCodeAt(at) ^ b.charCodeAt(at);
@@ -230,8 +230,8 @@ function textOf(bytes: Uint8Array): ByteString {
 }
 
 /**
- * The rules among arguments, where those of a selector may stand apart by spaces.
- * @returns where a bracket is opened and not closed, the argument with it
+ * Splits arguments into rules, joining the parts of a parenthesized selector that spans several arguments.
+ * @returns the rules, or the argument with an unmatched opening parenthesis
  */
 export function mergedRules(words: readonly ByteString[]): readonly ByteString[] | ByteString {
   const merged: ByteString[] = [];

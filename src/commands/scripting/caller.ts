@@ -1,6 +1,6 @@
 /**
- * The restricted user and the connection that a script runs for, as they are sent to the node that runs it. They end the head of the
- * programs `script` and `exec`, and are left out for a user who may do everything.
+ * The permissions and connection of a script's caller, as sent to the node that runs the script. They are the
+ * last part of the header of the `script` and `exec` transactions, and are omitted for an unrestricted user.
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../../base/bytes.ts';
@@ -34,7 +34,7 @@ export function writeCallerRights(writer: ByteWriter, { rules, client }: CallerR
   writer.text(client.name.slice(0, nameBytesMax));
 }
 
-/** Nodes of the previous release neither send nor read anything after the rules. */
+/** Reads the caller, if present. Older nodes neither send nor read anything after the rules. */
 export function readCallerRights(reader: ByteReader): CallerRights | undefined {
   if (reader.remaining === 0) return undefined;
   const rules = reader.blob();

@@ -1,8 +1,9 @@
 /**
- * A script on its way to the coordinator of its slot.
+ * The wire encoding of a script sent to the coordinator of its slot, and of its result.
  *
- * The arguments of the program `script`: a head, the source, the keys, and the arguments of the script. They are part of
- * the protocol between nodes: change them only by adding. The reply is an array of that of the script and what it published.
+ * The arguments of the `script` transaction are a header, the source, the keys, and the script's arguments.
+ * They are part of the peer protocol, so only additive changes are allowed. The reply is an array of the
+ * script's reply followed by the messages it published.
  */
 
 import {
@@ -21,7 +22,7 @@ import { type Published, publishedOf, valueOfPublished } from '../core/outbox.ts
 import { decodeReplies, encodeReplies } from '../transactions/codec.ts';
 import { type CallerRights, readCallerRights, writeCallerRights } from './caller.ts';
 
-/** The name of the program. */
+/** The transaction's name in the peer protocol. */
 export const SCRIPT_PROGRAM = 'script';
 
 const isReadOnlyFlag = 1;
@@ -31,17 +32,19 @@ export interface ScriptRun {
   readonly keys: readonly ByteString[];
   readonly args: readonly Uint8Array[];
   readonly database: number;
-  /** The function to be called, where the script is a library; else empty. */
+  /** The function to call if the script is a library, otherwise empty. */
   readonly name: string;
   /** See `KeysApi`. */
   readonly eventClasses: number;
-  /** It may not write. */
+  /** Write commands are rejected. */
   readonly isReadOnly: boolean;
-  /** Of `math.random`. */
+  /** The seed of `math.random`. */
   readonly seed: number;
-  /** A key that it is known to use though it names none, as it is stored; else empty. */
+  /**
+   * For a script that declares no keys, the first key it accessed, with its database prefix. Otherwise empty.
+   */
   readonly keyFound: ByteString;
-  /** What its user may do; left out for everything. */
+  /** The caller's permissions; omitted for an unrestricted user. */
   readonly rights?: CallerRights | undefined;
 }
 
@@ -60,7 +63,7 @@ export function encodeScript(run: ScriptRun): Uint8Array[] {
   return [head.view(), script.source, ...keys.map(bytesOf), ...args];
 }
 
-/** @throws CodedError `protocol` for what `encodeScript` never makes. */
+/** @throws CodedError `protocol` if the arguments are malformed */
 export function decodeScript(given: readonly Uint8Array[]): ScriptRun {
   const head = new ByteReader(given[0] ?? BYTES_EMPTY);
   const flags = head.u8();
@@ -90,17 +93,17 @@ export function decodeScript(given: readonly Uint8Array[]): ScriptRun {
   };
 }
 
-/** What became of a script. */
+/** The result of running a script. */
 export interface ScriptResult {
   readonly reply: RespValue;
-  /** To be published when what it wrote is acknowledged. */
+  /** Messages to publish once the script's writes are acknowledged. */
   readonly published: readonly Published[];
 }
 
-/** What a script answers travels in one frame. */
+/** A script's result must fit in one frame. */
 const resultBytesMax = 16 * 1024 * 1024;
 
-/** @throws CodedError `invalid` for too much */
+/** @throws CodedError `invalid` if the result is too large */
 export function encodeScriptResult({ reply, published }: ScriptResult): Uint8Array {
   return encodeReplies([reply, ...published.map(valueOfPublished)], resultBytesMax);
 }

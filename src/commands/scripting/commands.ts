@@ -1,8 +1,9 @@
 /**
- * EVAL and its like, and SCRIPT: programs in Lua on keys of one slot.
+ * EVAL, its variants and SCRIPT: Lua scripts over the keys of one slot.
  *
- * A script travels with its request to the coordinator of its slot, so that needs not know it before. One that names no key is
- * begun here; if it uses one all the same, it is sent on to the coordinator of that key, and begins anew.
+ * The source is sent with each request, so the slot's coordinator does not need to have it cached. A script
+ * that declares no keys starts on this node. If it accesses a key anyway, it is forwarded to that key's
+ * coordinator and restarted.
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
@@ -44,7 +45,10 @@ const errorTooLarge = errorReply(
 );
 const noBytes = new Uint8Array(0);
 
-/** Data of a script that is begun before it is known where it belongs. @param use is told of the keys that it uses */
+/**
+ * Returns a `KeysApi` for a script whose slot is not yet known. It reports each key access to `use` and
+ * throws `KeyUnknown`.
+ */
 function seeker(call: Call, use: (key: ByteString) => void): KeysApi {
   const found = (key: ByteString): never => {
     use(key);
@@ -70,13 +74,16 @@ function run(call: Call, { sha, source }: Script, mayWrite: boolean): void {
   runScriptOf(call, { script: { sha, source: body }, name: '', isReadOnly: isReadOnly || !mayWrite });
 }
 
-/** Whatever node runs it, a script may do what its user may. */
+/** Returns the caller's permissions, which are sent with a script so that any node can enforce them. */
 export function rightsOf(session: Session): CallerRights | undefined {
   const { rights } = session.account;
   return rights === undefined ? undefined : { rules: rights.encode(), client: session };
 }
 
-/** Runs a script where its keys are, and answers the call. `args` of the call are: name, script, numkeys, keys, arguments. */
+/**
+ * Runs a script at the coordinator of its keys, and replies. The call's arguments are: command name, script,
+ * numkeys, keys, script arguments.
+ */
 export function runScriptOf(call: Call, what: Pick<ScriptRun, 'script' | 'name' | 'isReadOnly'>): void {
   const { keys, args, command, context, session } = call;
   if (keys.length > 1 && keys.some((key) => slotOf(key) !== slotOf(keys[0]!))) refuse(ERROR_SCRIPT_SLOT);
@@ -109,7 +116,10 @@ export function runScriptOf(call: Call, what: Pick<ScriptRun, 'script' | 'name' 
   }
 }
 
-/** Who hears what a script published finds what it wrote. */
+/**
+ * Publishes the script's messages and replies. The writes are already acknowledged, so subscribers can read
+ * them.
+ */
 function answer(call: Call, { reply, published }: ScriptResult): void {
   const { outbox } = call.context;
   if (outbox === undefined) publishAll(call.node, published, () => call.reply(reply));
@@ -131,7 +141,7 @@ function send(call: Call, key: ByteString, script: ScriptRun): void {
   });
 }
 
-/** @param error for a number of keys that is none */
+/** Validates numkeys. @param error the reply if it is not an integer */
 export function checkKeys(call: Call, error?: ErrorReply): void {
   const count = keyCountOf(call.args, 2, error);
   if (count > call.args.length - 3) refuse(errorKeysMany);
@@ -144,7 +154,7 @@ function evaluate(mayWrite: boolean): (call: Call) => void {
     const source = call.args[1]!;
     checkSource(source);
     const sha = call.context.scripts.engine.sha1(source);
-    // In a transaction the node that took it has noted the script.
+    // In a transaction, the node that received EXEC has already cached the script.
     if (call.context.outbox === undefined) call.node.scripts.note({ sha, source });
     run(call, { sha, source }, mayWrite);
   };
@@ -157,7 +167,7 @@ function checkSource({ length }: Uint8Array): void {
 function evaluateKnown(mayWrite: boolean): (call: Call) => void {
   return (call) => {
     const sha = hashNamed(call.args[1]!);
-    // The node that took a transaction has put in the sources that it found.
+    // In a transaction, the node that received EXEC has already inlined every source it could find.
     if (sha === undefined || call.context.outbox !== undefined) refuse(errorNoScript);
     checkKeys(call);
     call.node.scripts.find(sha, (script) => {
@@ -178,8 +188,8 @@ function hashNamed(name: Uint8Array): string | undefined {
 }
 
 /**
- * The commands of a transaction, with the sources of the scripts that they name by their hashes, or as functions: who carries it out may not
- * know them.
+ * Inlines the sources of scripts and functions that queued commands refer to by hash or name, because the
+ * coordinator may not have them.
  */
 export function bringSources(
   { context, node }: Call,
@@ -258,7 +268,7 @@ export const SCRIPTS_HANDLERS: HandlerTable = {
   'script|load': load,
   'script|exists': exists,
   'script|flush': flush,
-  // A script holds its node while it runs: when a node reads this, none runs there.
+  // Scripts run synchronously, so none is running when a node handles this command.
   'script|kill': () => refuse(ERROR_NOT_BUSY),
   'script|debug': debug,
 };

@@ -1,4 +1,4 @@
-/** The command table: functions, see `functions.ts`. */
+/** Metadata of FCALL and FUNCTION. See `functions.ts`. */
 
 import type { CommandSpec, KeySpec } from '../core/command.ts';
 

@@ -1,7 +1,8 @@
 /**
- * FUNCTION, FCALL and FCALL_RO: scripts that are kept with the data, and called by name.
+ * FUNCTION, FCALL and FCALL_RO: persistent scripts that are called by name.
  *
- * A call is a script like any other (`commands.ts`): its library travels with it to the coordinator of its slot.
+ * A function call runs like any other script (`commands.ts`): its library is sent with it to the coordinator
+ * of its slot.
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
@@ -55,7 +56,7 @@ function callFunction(mayWrite: boolean): (call: Call) => void {
   };
 }
 
-/** Runs a library to learn its functions. @throws CommandError */
+/** Runs a library to discover its functions. @throws CommandError */
 function readLibrary(
   { context }: Call,
   source: Uint8Array,
@@ -75,7 +76,7 @@ function readLibrary(
   return { name, source, functions };
 }
 
-/** Adds libraries to those that `stay`. @throws CommandError where a function would be there twice */
+/** Checks that function names are unique across the added and retained libraries. @throws CommandError */
 function checkFunctions(added: readonly Library[], stay: Iterable<Library>): void {
   const names = new Set(
     [...stay].flatMap(({ functions }) => functions.map(({ name }) => name.toLowerCase())),
@@ -88,7 +89,7 @@ function checkFunctions(added: readonly Library[], stay: Iterable<Library>): voi
   }
 }
 
-/** Tells all nodes of libraries that are new, and that others are gone. */
+/** Adds and deletes libraries on all nodes, and replies. */
 function change(
   call: Call,
   added: readonly Library[],
@@ -208,7 +209,7 @@ function stats(call: Call): void {
   ]);
   call.reply(
     new MapReply([
-      // A function holds its node while it runs: when a node reads this, none runs there.
+      // Functions run synchronously, so none is running when a node handles this command.
       ['running_script', null],
       ['engines', new MapReply([['LUA', figures]])],
     ]),

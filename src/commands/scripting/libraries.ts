@@ -1,8 +1,9 @@
 /**
- * Libraries of functions: their form as a note that all nodes know (`NodeApi.notes`), and which function is in which.
+ * Function libraries: their encoding as cluster metadata entries (`NodeApi.notes`), and the index from
+ * function name to library.
  *
- * The node that takes a library runs it to learn what functions it registers. The others are told, and run it when one of
- * these is called.
+ * The node that receives a library runs it to discover the functions it registers. Other nodes get that list
+ * with the entry, and run the library only when one of its functions is called.
  */
 
 import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../../base/bytes.ts';
@@ -12,12 +13,12 @@ import { ErrorReply } from '../../resp/value.ts';
 import { refuse } from '../core/arguments.ts';
 import { errorReply } from '../core/error-replies.ts';
 
-/** The notes that are libraries have names that begin so. */
+/** Name prefix of the metadata entries that hold libraries. */
 export const LIBRARY_PREFIX: ByteString = 'function ';
 
 export interface Library {
   readonly name: ByteString;
-  /** All that was loaded. */
+  /** The complete source, including the shebang line. */
   readonly source: Uint8Array;
   readonly functions: readonly LibraryFunction[];
 }
@@ -53,18 +54,18 @@ function libraryOfNote(name: ByteString, note: Uint8Array): Library {
 export interface Callable {
   readonly name: string;
   readonly isWithoutWrites: boolean;
-  /** The library, from the end of its first line on: lines keep their numbers. */
+  /** The library's source from the end of the shebang line on, which preserves line numbers. */
   readonly script: Script;
 }
 
 export interface Libraries {
   /** By name. */
   readonly all: ReadonlyMap<ByteString, Library>;
-  /** By their names in small letters. Where two nodes loaded a function at the same time the later one is called. */
+  /** By lowercase name. If two nodes loaded the same function name concurrently, the later one wins. */
   readonly functions: ReadonlyMap<string, Callable>;
 }
 
-/** Reads the notes of a node once after each change. */
+/** Decodes the libraries in the cluster metadata, and caches them until it changes. */
 export class LibraryBook {
   readonly #engine: Pick<ScriptEngine<unknown>, 'sha1'>;
   readonly #read: WeakMap<ReadonlyMap<ByteString, Uint8Array>, Libraries> = new WeakMap();
@@ -97,14 +98,17 @@ export class LibraryBook {
     return { all, functions };
   }
 
-  /** @param source with its first line, or from the end of that on */
+  /** @param source with or without the text of the shebang line */
   scriptOf(source: Uint8Array): Script {
     const body = source.subarray(source.indexOf(0x0a));
     return { sha: this.#engine.sha1(body), source: body };
   }
 }
 
-/** A function with its library in one argument, for who carries out a transaction: it may not know it yet. */
+/**
+ * Packs a function and its library into one argument, for a transaction's coordinator, which may not have the
+ * library yet.
+ */
 export function packFunction({ name, isWithoutWrites, script }: Callable): Uint8Array {
   const head = bytesOf(`${name}${isWithoutWrites ? ' no-writes' : ''}`);
   const packed = new Uint8Array(head.length + script.source.length);
@@ -113,7 +117,10 @@ export function packFunction({ name, isWithoutWrites, script }: Callable): Uint8
   return packed;
 }
 
-/** Undefined for the name alone: nobody knew it. */
+/**
+ * Reverses `packFunction`. Returns undefined if no library is attached, which means the function was not
+ * found.
+ */
 export function unpackFunction(packed: Uint8Array, book: LibraryBook): Callable | undefined {
   const end = packed.indexOf(0x0a);
   if (end < 0) return undefined;
@@ -124,7 +131,7 @@ export function unpackFunction(packed: Uint8Array, book: LibraryBook): Callable 
 const wrongName =
   'ERR Library names can only contain letters, numbers, or underscores(_) and must be at least one character long';
 
-/** The name in the first line of a library: `#!lua name=mine`. @throws CommandError */
+/** Returns the name in a library's shebang line, `#!lua name=mine`. @throws CommandError */
 export function libraryNameOf(source: Uint8Array): ByteString {
   if (source[0] !== 0x23 || source[1] !== 0x21) refuse(errorReply('ERR Missing library metadata'));
   const end = source.indexOf(0x0a);

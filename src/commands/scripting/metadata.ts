@@ -1,4 +1,4 @@
-/** The command table: scripts, see `commands.ts`. */
+/** Metadata of EVAL, its variants and SCRIPT. See `commands.ts`. */
 
 import type { CommandSpec, KeySpec } from '../core/command.ts';
 

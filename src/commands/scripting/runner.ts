@@ -1,5 +1,6 @@
 /**
- * What a script may do with `redis.call`: commands on the keys of its slot, checked and refused in the words of Redis.
+ * Implements `redis.call`: validates and executes a script's commands on the keys of its slot, with Redis's
+ * error messages.
  */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
@@ -16,15 +17,15 @@ import type { Published } from '../core/outbox.ts';
 import type { ScriptResult, ScriptRun } from './codec.ts';
 import { keylessHandlerOf } from './server-commands.ts';
 
-/** Checks and executes the commands of a script, for its user. */
+/** Checks and executes a script's commands on behalf of its user. */
 export interface ScriptCommands {
   /** Executes a command on keys that passed all checks. */
   perform(command: Command, args: readonly Uint8Array[], keys: readonly ByteString[]): RespValue;
-  /** The same for a command without keys, with the handler that it has in scripts. */
+  /** Executes a keyless command with the handler that it uses in scripts. */
   performKeyless(command: Command, args: readonly Uint8Array[], handler: Handler): RespValue;
-  /** Why the user may not run a command. The refusal goes into ACL LOG. */
+  /** Returns an error if the user may not run a command, and records the denial in ACL LOG. */
   refusalOf(args: readonly Uint8Array[]): ErrorReply | undefined;
-  /** Whether the user may run a command. Nothing is logged. */
+  /** Returns true if the user may run a command. Nothing is logged. */
   permits(command: Command, args: readonly Uint8Array[]): boolean;
 }
 
@@ -37,7 +38,10 @@ export const ERROR_SCRIPT_SLOT: ErrorReply = errorReply(
   'CROSSSLOT the keys of a script must lie in one slot; give them a common {tag}, as in {user7}:cart and {user7}:total',
 );
 
-/** A script calls so many commands at most to find out which keys it needs. */
+/**
+ * After a script has hit a key that is not loaded, it may run this many more commands to discover other keys
+ * it needs.
+ */
 const callsWithoutKeysMax = 1000;
 
 class CommandHost implements ScriptHost<RespValue> {
@@ -45,7 +49,10 @@ class CommandHost implements ScriptHost<RespValue> {
   readonly #database: number;
   readonly #isReadOnly: boolean;
   readonly #commands: ScriptCommands;
-  /** Set from when the script needed a key that is not there yet: the run is for finding out which others it needs. */
+  /**
+   * Set once the script accesses a key that is not loaded. The rest of the run only discovers which other
+   * keys it needs.
+   */
   unknown: KeyUnknown | undefined = undefined;
   #callsLeft = callsWithoutKeysMax;
   #slot: number | undefined;
@@ -115,7 +122,7 @@ class CommandHost implements ScriptHost<RespValue> {
     }
   }
 
-  /** How many it reaches nobody knows yet. */
+  /** Queues the message and returns 0: the number of receivers is not known until it is published. */
   #publish(name: string, [, channel, message]: readonly Uint8Array[]): RespValue {
     if (this.#isReadOnly) return errorReadOnly;
     const kind = name === 'publish' ? TOPIC_CHANNEL : TOPIC_SHARD;
@@ -123,7 +130,7 @@ class CommandHost implements ScriptHost<RespValue> {
     return 0;
   }
 
-  /** Another database lies in another slot. */
+  /** Allows selecting only the current database, because other databases are in other slots. */
   #select(index: Uint8Array): RespValue {
     const database = databaseNamed(index);
     if (database === undefined) return ERROR_DB_INDEX;
@@ -142,7 +149,7 @@ function refusalOf({ fullName, takesPolicy }: Command): ErrorReply {
 
 /**
  * Runs a script, with its commands executed by `commands`.
- * @throws KeyUnknown where a command was on a key of which nothing was heard yet, and found nothing
+ * @throws KeyUnknown if the script accessed a key that is not loaded yet
  */
 export function runScript(
   engine: ScriptEngine<RespValue>,

@@ -23,7 +23,7 @@ const unchanged: ReadonlySet<string> = new Set([
   ...['channels', 'numpat', 'shardchannels'].map((name) => `pubsub|${name}`),
 ]);
 
-/** In a program, the usual handler leaves the keyspace section out. */
+/** Inside a transaction, the usual handler omits the keyspace section. */
 function info(call: Call): void {
   if (call.args.some((arg) => isWord(arg, 'KEYSPACE'))) refuse(errorKeyspace);
   call.command.handler!(call);
@@ -51,7 +51,7 @@ const replaced: ReadonlyMap<string, Handler> = new Map([
   ['pubsub|shardnumsub', countingSubscribers(TOPIC_SHARD)],
 ]);
 
-/** The handler of a command without keys in a script; undefined if a script may not call it. */
+/** Returns the handler that a keyless command uses in scripts, or undefined if scripts may not call it. */
 export function keylessHandlerOf({ fullName, handler }: Command): Handler | undefined {
   return unchanged.has(fullName) || fullName.endsWith('|help') ? handler : replaced.get(fullName);
 }

@@ -1,5 +1,5 @@
 /**
- * The first line of a script, where it begins with `#!`: which language, and what the script may do.
+ * Parses a script's optional shebang line, which names the language and the script's flags.
  *
  * ```
  * #!lua flags=no-writes
@@ -14,15 +14,15 @@ import { refuse } from '../core/arguments.ts';
 import { errorReply } from '../core/error-replies.ts';
 
 export interface Shebang {
-  /** The source from the end of that line on: lines keep their numbers. */
+  /** The source from the end of the shebang line on, which preserves line numbers. */
   readonly body: Uint8Array;
-  /** Words of the line but the first, `name=value`. */
+  /** The `name=value` tokens after the engine name. */
   readonly options: readonly string[];
 }
 
 const engine = '#!lua';
 
-/** Reads that line; undefined where there is none. @throws CommandError */
+/** Parses the shebang line, or returns undefined if there is none. @throws CommandError */
 export function shebangOf(source: Uint8Array): Shebang | undefined {
   if (source[0] !== 0x23 || source[1] !== 0x21) return undefined;
   const end = source.indexOf(0x0a);
@@ -34,7 +34,7 @@ export function shebangOf(source: Uint8Array): Shebang | undefined {
   return { body: source.subarray(end), options };
 }
 
-/** Whether `flags=…` of a script says that it writes nothing. @throws CommandError for a flag that is not known */
+/** Returns true if the flags include `no-writes`. @throws CommandError for an unknown flag */
 export function isWithoutWrites(flags: readonly string[]): boolean {
   for (const flag of flags) {
     if (!SCRIPT_FLAGS.includes(flag))
@@ -43,7 +43,7 @@ export function isWithoutWrites(flags: readonly string[]): boolean {
   return flags.includes('no-writes');
 }
 
-/** A script of EVAL: what is to be run, and whether it may write. @throws CommandError */
+/** Returns the body of an EVAL script, and whether it is read-only. @throws CommandError */
 export function readScript(source: Uint8Array): { readonly body: Uint8Array; readonly isReadOnly: boolean } {
   const shebang = shebangOf(source);
   if (shebang === undefined) return { body: source, isReadOnly: false };

@@ -1,5 +1,5 @@
 /**
- * COMMAND: the table, told to clients. Cluster clients find the keys of a command by it, redis-cli makes
+ * COMMAND: exposes the command table. Cluster clients use it to find a command's keys, and redis-cli builds
  * its hints from COMMAND DOCS.
  */
 
@@ -35,7 +35,7 @@ function statuses(names: readonly string[]): SimpleString[] {
   return names.map((name) => new SimpleString(name));
 }
 
-/** The ten fields of COMMAND INFO. */
+/** Returns the ten fields of COMMAND INFO. */
 function infoOf(command: Command): RespValue {
   const { spec } = command;
   const { keys } = spec;
@@ -58,7 +58,7 @@ const unknown = new MapReply([
   ['spec', new MapReply([])],
 ]);
 
-/** Keys that only COMMAND GETKEYS tells. */
+/** Returns a key spec for keys that only COMMAND GETKEYS can determine. */
 function unknownKeySpec(flags: string, notes: string): RespValue {
   return new MapReply([
     ['notes', notes],
@@ -68,7 +68,7 @@ function unknownKeySpec(flags: string, notes: string): RespValue {
   ]);
 }
 
-/** DURE.WITH: the keys are those of the command that stands in it. */
+/** Key flags of DURE.WITH, whose keys are those of the wrapped command. */
 const ofOther = 'RW access update variable_flags incomplete';
 
 function keySpecOf({ keys }: CommandSpec, flags: ReadonlySet<string>): RespValue[] {
@@ -76,7 +76,7 @@ function keySpecOf({ keys }: CommandSpec, flags: ReadonlySet<string>): RespValue
   return flags.has('movablekeys') ? [unknownKeySpec(ofOther, 'the keys of the command after DO')] : [];
 }
 
-/** Keys that follow the argument that says how many they are (EVAL). */
+/** Keys that follow a numkeys argument (EVAL). */
 const keysCounted = new MapReply([
   ['type', 'keynum'],
   [
@@ -101,7 +101,7 @@ function keysInRange(last: number, step: number): MapReply {
   ]);
 }
 
-/** The first half of what stands behind a word (XREAD). */
+/** Returns the key spec for the first half of the arguments after a keyword (XREAD). */
 function halfSpecOf(flags: string, { word, from }: NonNullable<KeySpec['halfAfter']>): RespValue {
   const search = new MapReply([
     ['type', 'keyword'],
@@ -132,8 +132,8 @@ function halfSpecOf(flags: string, { word, from }: NonNullable<KeySpec['halfAfte
 }
 
 /**
- * One key spec, or several where keys are used in different ways (RENAME). The last of them is of all keys that are left, and
- * of those that are counted.
+ * Returns one key spec, or several if the keys are used in different ways (RENAME). The last spec covers all
+ * remaining keys, including those counted by numkeys.
  */
 function keySpecsOf(keys: KeySpec): RespValue[] {
   const { first, last, step, countAt, after, halfAfter } = keys;
@@ -201,14 +201,17 @@ function argumentDocs(argument: Argument): MapReply {
   return new MapReply(pairs);
 }
 
-/** The commands named by the arguments; all without them. Undefined for a name that is unknown. */
+/**
+ * Returns the commands named in the arguments, or all commands if none is named. An unknown name yields
+ * undefined.
+ */
 function named(call: Call): readonly (Command | undefined)[] {
   const names = call.args.slice(2);
   const { table } = call.context;
   return names.length === 0 ? table.commands : names.map((name) => table.findFull(byteString(name)));
 }
 
-/** A command may be named a million times. */
+/** Memoized, because a request may name the same command a million times. */
 const keptDocsOf = memoized(docsOf);
 const keptInfoOf = memoized(infoOf);
 
@@ -237,7 +240,7 @@ function list(call: Call): void {
   call.reply(commands.map((command) => command.fullName));
 }
 
-/** The command that stands behind COMMAND GETKEYS, and its own arguments. */
+/** Returns the command passed to COMMAND GETKEYS, with its arguments. */
 function givenIn(call: Call): { readonly command: Command; readonly args: readonly Uint8Array[] } {
   let args = call.args.slice(2);
   let command = call.context.table.find(args[0]!);
@@ -246,7 +249,7 @@ function givenIn(call: Call): { readonly command: Command; readonly args: readon
     if (at === undefined) refuse(errorArguments);
     args = args.slice(at);
     command = call.context.table.find(args[0]!);
-    // A prefix before a prefix is no command.
+    // DURE.WITH cannot be nested.
     if (command?.flags.has('movablekeys') === true && command.spec.keys === undefined) refuse(errorNoCommand);
   }
   if (command?.subcommands !== undefined && args.length > 1) command = findSubcommand(command, args[1]!);
@@ -262,7 +265,9 @@ function getkeys(call: Call): void {
   call.reply(keysOf(command, args).map(bytesOf));
 }
 
-/** Of several uses the first is that of the first key, the last that of the others. */
+/**
+ * If a command has several sets of key flags, the first applies to the first key and the last to all others.
+ */
 function getkeysandflags(call: Call): void {
   const { command, args } = givenIn(call);
   const uses = command.spec.keys!.flags.split('; ');
@@ -274,7 +279,7 @@ function getkeysandflags(call: Call): void {
   );
 }
 
-/** COMMAND, which some cluster clients send with each connection. */
+/** The cached reply to COMMAND, which some cluster clients send on every connection. */
 const allOf: WeakMap<CommandLookup, readonly RespValue[]> = new WeakMap();
 
 function all(call: Call): void {

@@ -1,6 +1,4 @@
-/**
- * Server commands: the time, the role, waiting for replicas, and emptying the cluster.
- */
+/** Server commands: TIME, ROLE, WAIT, WAITAOF, FLUSHDB and FLUSHALL. */
 
 import { OK, type RespValue } from '../../resp/value.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
@@ -15,20 +13,23 @@ const errorDurability = errorReply(
 );
 const errorTimeoutNegative = errorReply('ERR timeout is negative');
 
-/** Seconds and microseconds; the clock of a node counts milliseconds. */
+/** Replies with seconds and microseconds. The node's clock has millisecond resolution. */
 function time(call: Call): void {
   const wall = call.data.wall();
   call.reply([String(Math.floor(wall / 1000)), String((wall % 1000) * 1000)]);
 }
 
-/** Every node takes every write, and there are no replication offsets: the role of all is master. */
+/**
+ * Every node reports the role master with offset 0, because all nodes accept writes and there are no
+ * replication offsets.
+ */
 function role(call: Call): void {
   call.reply(['master', 0, []]);
 }
 
 /**
- * Makes every key written so far dead in the whole cluster, of a database or of all. ASYNC and SYNC are the same: the flush is a
- * stamp, below which rows are dead at once; their bytes go later.
+ * Deletes all keys of one database, or of all, across the cluster. ASYNC and SYNC are equivalent: the flush
+ * mark is a timestamp that immediately hides older rows, and their space is reclaimed later.
  */
 function flush(call: Call, database: number | undefined): void {
   const { args } = call;
@@ -46,7 +47,10 @@ function flush(call: Call, database: number | undefined): void {
   );
 }
 
-/** Replicas beside the coordinator that hold the writes of this connection since its last WAIT. */
+/**
+ * Returns how many replicas, excluding the coordinator, have acknowledged this connection's writes since its
+ * last WAIT.
+ */
 function replicasReached(call: Call): number {
   const acknowledgements = call.session.writeAcknowledgements();
   if (acknowledgements !== undefined) return Math.max(0, acknowledgements - 1);
@@ -54,7 +58,7 @@ function replicasReached(call: Call): number {
   return Math.max(0, Math.min(call.node.replicas, live) - 1);
 }
 
-/** The timeout argument of WAIT, in milliseconds. @throws CommandError */
+/** Parses the timeout argument of WAIT, in milliseconds. @throws CommandError */
 export function waitTimeoutOf(timeout: Uint8Array): number {
   const timeoutMs = clampedIntegerOf(timeout, errorTimeout);
   if (timeoutMs < 0) refuse(errorTimeoutNegative);
@@ -62,9 +66,9 @@ export function waitTimeoutOf(timeout: Uint8Array): number {
 }
 
 /**
- * Waits until so many replicas, beside the coordinator, made the writes of this connection durable: the least over its writes. It ends too
- * with the timeout (0: none), and when no more acknowledgements can come.
- * @param render makes the reply of how many did
+ * Waits until `wanted` replicas, excluding the coordinator, have acknowledged every write of this connection.
+ * Also returns on timeout (0 means none), or when no more acknowledgements can arrive.
+ * @param render builds the reply from the number of replicas reached
  */
 function waitFor(
   call: Call,
@@ -94,7 +98,7 @@ function wait(call: Call): void {
   waitFor(call, clampedIntegerOf(call.args[1]!), call.args[2]!, (reached) => reached);
 }
 
-/** `WAITAOF numlocal numreplicas timeout`: an answered write is on the disk of its coordinator. */
+/** `WAITAOF numlocal numreplicas timeout`. An acknowledged write is already on its coordinator's disk. */
 function waitaof(call: Call): void {
   const [, local, replicas, timeout] = call.args;
   const localCount = clampedIntegerOf(local!);

@@ -1,16 +1,16 @@
 /**
- * Settings: ways to make the parameters of CONFIG GET and CONFIG SET. Which ones there are, and what they
- * do, is up to the composition root; what they have in common is here.
+ * Constructors for the parameters of CONFIG GET and CONFIG SET. The composition root defines the parameters
+ * and their effects.
  */
 
 import type { Setting } from '../core/server-context.ts';
 
-/** A parameter that cannot be changed while the node runs. */
+/** Creates a parameter that cannot be changed at run time. */
 export function fixedSetting(name: string, get: () => string, instead?: string): Setting {
   return instead === undefined ? { name, get } : { name, get, instead };
 }
 
-/** A whole number within bounds. */
+/** Creates an integer parameter with inclusive bounds. */
 export function integerSetting(
   name: string,
   bounds: readonly [number, number],
@@ -46,7 +46,9 @@ const memoryUnits: ReadonlyMap<string, number> = new Map([
   ['gb', 1024 ** 3],
 ]);
 
-/** Bytes of a size as redis.conf writes it (`100mb`, `1g`, `5000`), or undefined. */
+/**
+ * Parses a size in redis.conf syntax (`100mb`, `1g`, `5000`) into bytes. Returns undefined if it is invalid.
+ */
 export function memoryBytesOf(text: string): number | undefined {
   const match = /^(\d+)([a-z]*)$/i.exec(text);
   const unit = memoryUnits.get(match?.[2]?.toLowerCase() ?? 'none');
@@ -55,7 +57,7 @@ export function memoryBytesOf(text: string): number | undefined {
   return Number.isSafeInteger(bytes) ? bytes : undefined;
 }
 
-/** A size in bytes. */
+/** Creates a parameter for a size in bytes. */
 export function memorySetting(name: string, get: () => number, set: (bytes: number) => void): Setting {
   return {
     name,
@@ -68,7 +70,7 @@ export function memorySetting(name: string, get: () => number, set: (bytes: numb
   };
 }
 
-/** One of some words. */
+/** Creates a parameter whose value is one of `choices`. */
 export function choiceSetting(
   name: string,
   choices: readonly string[],

@@ -1,7 +1,7 @@
 /**
- * CONFIG: reading and changing parameters of this node while it runs. What is set is lost at the next
- * start: the configuration file is the place for what shall stay. Which events of keys clients are told of is the
- * exception: that holds on all nodes, and stays.
+ * CONFIG: reads and changes this node's parameters at run time. Changes are lost on restart, so permanent
+ * settings belong in the configuration file. The exception is `notify-keyspace-events`, which applies to all
+ * nodes and is persisted.
  */
 
 import { byteString, utf8Text } from '../../base/bytes.ts';
@@ -30,7 +30,7 @@ function failure(name: string, problem: string): ErrorReply {
   return errorReply(`ERR CONFIG SET failed (possibly related to argument '${name}') - ${problem}`);
 }
 
-/** Checks everything before it changes anything. */
+/** Validates all parameters before changing any. */
 function set(call: Call): void {
   const { args } = call;
   const { settings } = call.context.facts;

@@ -1,5 +1,6 @@
 /**
- * What monitoring tools and libraries ask of a server beside INFO, as data; see `src/commands/core/command.ts` for what each field means.
+ * Metadata of ACL, MODULE, DEBUG, LOLWUT and the MEMORY diagnostics. `src/commands/core/command.ts` documents
+ * the fields.
  */
 
 import type { CommandSpec } from '../core/command.ts';
@@ -121,7 +122,7 @@ export const DIAGNOSTICS_COMMANDS: readonly CommandSpec[] = [
   },
 ];
 
-/** Subcommands of MEMORY beside USAGE. */
+/** The subcommands of MEMORY other than USAGE. */
 export const MEMORY_DIAGNOSTICS: readonly CommandSpec[] = [
   {
     ...{ ...asked, name: 'doctor', arity: 2, flags: '', categories: 'slow', since: '4.0.0', syntax: '' },

@@ -1,6 +1,6 @@
 /**
- * What tools and libraries ask of a server to find out how it is, and what they may do there: MODULE, MEMORY, DEBUG. What it
- * was slow at is in `src/commands/monitoring/commands.ts`.
+ * Diagnostic commands that tools and libraries send: MODULE, MEMORY, DEBUG and LOLWUT. Latency diagnostics
+ * are in `src/commands/monitoring/commands.ts`.
  */
 
 import { byteString } from '../../base/bytes.ts';
@@ -47,7 +47,7 @@ function memoryInWords({ context }: Call): RespValue {
   );
 }
 
-/** The length is that of what DUMP gives, without its form and footer. */
+/** DEBUG OBJECT. `serializedlength` is the size of the DUMP payload without its type byte and footer. */
 function debug(call: Call): void {
   const { args, session } = call;
   if (args.length !== 3 || !isWord(args[1]!, 'OBJECT')) refuse(errorDebug);

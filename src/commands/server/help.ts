@@ -1,5 +1,5 @@
 /**
- * HELP of the commands that have subcommands (CLIENT HELP, …), made from the table.
+ * The HELP subcommand of every container command (CLIENT HELP and so on), generated from the command table.
  */
 
 import { type RespValue, SimpleString } from '../../resp/value.ts';

@@ -1,26 +1,24 @@
-/**
- * The section `keyspace` of INFO: a line for each database that has keys.
- */
+/** The `keyspace` section of INFO: one line for each non-empty database. */
 
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { type KeyFigures, type KeySources, sampleKeys } from './key-sample.ts';
 
-/** INFO waits no longer for a count that somebody does not answer, milliseconds. */
+/** How long INFO waits for a count from an unresponsive node. */
 const patienceMs = 250;
 
-/** A look at all databases that takes longer is slow, milliseconds. */
+/** A count of all databases that takes longer than this is cached. */
 const slowLookMs = 10;
-/** The pause after a look is so many times as long as it took: looking takes a twentieth of the time. */
+/** After a count, pause for this multiple of its duration, which limits counting to 5% of the time. */
 const pauseFactor = 19;
 
-/** Figures by database. */
+/** Key statistics by database. */
 export type Keyspace = ReadonlyMap<number, KeyFigures>;
 
 type Told = (keyspace: Keyspace) => void;
 
 /**
- * The last look at all databases, if that was slow. A look walks over the tombstones of deleted keys too, which a queue leaves by the
- * thousand, and clients ask INFO at each connect, BullMQ twice.
+ * Caches the last count of all databases, if it was slow. Counting also scans tombstones, which a queue
+ * leaves by the thousand, and clients send INFO on every connect (BullMQ twice).
  */
 export class LastLook {
   slow: Keyspace | undefined = undefined;
@@ -33,7 +31,10 @@ export class LastLook {
     return this.#underWay === 0 && now >= this.#dueAt;
   }
 
-  /** Call when a look begins, and what it gives when the look is over: with nothing if it failed. */
+  /**
+   * Marks the start of a count. Call the returned function with the result, or without one if the count
+   * failed.
+   */
   begin({ node }: KeySources): (keyspace?: Keyspace) => void {
     const [from, flushes] = [node.monotonic(), this.#flushes];
     this.#underWay++;
@@ -46,14 +47,14 @@ export class LastLook {
     };
   }
 
-  /** @param database all if left out */
+  /** Drops the cached counts of a flushed database, or of all databases if it is undefined. */
   flushed(database: number | undefined): void {
     this.#flushes++;
     this.slow &&= new Map([...this.slow].filter(([other]) => database !== undefined && other !== database));
   }
 }
 
-/** Databases 1 to 15, looked at once for all who ask while the look before is under way. */
+/** Counts databases 1 to 15. Requests that arrive during a count share the next one. */
 export class OtherDatabases {
   #isLooking = false;
   #late: Told[] = [];
@@ -77,7 +78,7 @@ export class OtherDatabases {
   }
 }
 
-/** What cannot be counted in time is left out. */
+/** Counts and samples databases 1 to 15, omitting any that cannot be counted in time. */
 function look(sources: KeySources, done: Told): void {
   const { node } = sources;
   const found = new Map<number, KeyFigures>();
@@ -100,7 +101,10 @@ function look(sources: KeySources, done: Told): void {
   }
 }
 
-/** Tools read the first three by their place. There are no fields of hashes that expire. */
+/**
+ * Formats the section. Tools read the first three values by position. `subexpiry` is not counted and is
+ * always 0.
+ */
 export function keyspaceFields(keyspace: Keyspace): readonly (readonly [string, string])[] {
   return [...keyspace]
     .filter(([, { keys }]) => keys > 0)

@@ -1,6 +1,6 @@
 /**
- * The sections of INFO that tell how the cluster is: replication, membership, hints, repair, horizon. All show
- * the one value of `src/node/api/status.ts`, in short lines that a script can take apart. Names are stable.
+ * The INFO sections on cluster health: replication, membership, hints, repair, horizon and siblings. All are
+ * views of the node status (`src/node/api/status.ts`) in a script-friendly format. Field names are stable.
  */
 
 import type { MemberStatus, NodeStatus } from '../../node/api/status.ts';
@@ -8,7 +8,7 @@ import type { CommandContext } from '../core/command.ts';
 
 export type Field = readonly [name: string, value: string | number];
 
-/** Every node is a master to clients of Redis; the others are told of by what they are known to lack. */
+/** Every node reports itself as a master. Other members are listed with their known replication lag. */
 export function replicationFields({ node, facts }: CommandContext, status: NodeStatus): readonly Field[] {
   const others = status.members.filter(({ id }) => id !== node.id);
   return [
@@ -36,7 +36,7 @@ export function replicationFields({ node, facts }: CommandContext, status: NodeS
   ];
 }
 
-/** Names are there only while a change is under way. */
+/** These fields are present only during a membership change. */
 function changeFields({ change }: NodeStatus): readonly Field[] {
   if (change === undefined) return [];
   return [
@@ -49,7 +49,10 @@ function changeFields({ change }: NodeStatus): readonly Field[] {
   ];
 }
 
-/** Locks, counters and watched transactions on keys whose policy lets two clients win while nodes fail. */
+/**
+ * Counts locks, counters and WATCH transactions on keys whose policy lets two clients both succeed during
+ * failures.
+ */
 function unsafeFields({ unsafeUpdates = [] }: NodeStatus): readonly Field[] {
   return unsafeUpdates.map(({ family, count, prefix }) => [
     `dure_unsafe_${family}`,

@@ -1,8 +1,8 @@
 /**
- * INFO: the state of this node in the form every Redis tool reads, `name:value` in sections.
+ * INFO: this node's state in the format that Redis tools read, `name:value` lines in sections.
  *
- * Every figure is measured or counted; what Dure does not have is left out rather than invented. Fields of
- * Redis have Redis' meaning; where Dure has something else it has its own name, `dure_…`.
+ * Every value is measured or counted, and fields that do not apply to Dure are omitted. Redis fields keep
+ * their Redis meaning. Dure's own fields in Redis sections are prefixed with `dure_`.
  */
 
 import { byteString } from '../../base/bytes.ts';
@@ -26,7 +26,10 @@ import {
 } from './info-status.ts';
 import type { KeyFigures } from './key-sample.ts';
 
-/** What several sections show: found out once a call, by the first that asks for it. Clients that connect again all send INFO. */
+/**
+ * Statistics shared by several sections, computed lazily and once per call, because reconnecting clients all
+ * send INFO.
+ */
 class Figures {
   readonly #context: CommandContext;
   #server: ServerFigures | undefined = undefined;
@@ -235,7 +238,7 @@ function errorstats({ statistics }: CommandContext): readonly Field[] {
 interface Section {
   readonly title: string;
   readonly make: SectionMaker;
-  /** Shown by INFO without arguments. */
+  /** Included when INFO has no arguments. */
   readonly usual: boolean;
 }
 
@@ -284,11 +287,14 @@ function info(call: Call): void {
   else reply();
 }
 
-/** Who asks for it by name waits for it; who asks for everything, as monitors and clients that connect do, must not hold up others. */
+/**
+ * Computes the keyspace section. A request that names the section waits for a count. A general INFO, as sent
+ * by monitors and connecting clients, may get an estimate so that it does not delay other requests.
+ */
 function findKeyspace(call: Call, isNamed: boolean, reply: (keyspace?: Keyspace) => void): void {
   const { context } = call;
   const { keyCount, otherDatabases, lastLook } = context.statistics;
-  // Programs in database 0 may rely on an exact count of few keys.
+  // Applications that use database 0 may rely on an exact count when there are few keys.
   const kept = isNamed || call.session.database === 0 ? undefined : lastLook.slow;
   if (kept !== undefined) {
     reply(kept);
@@ -314,7 +320,7 @@ function sectionText(title: string, fields: readonly Field[]): string {
   return `# ${title}\r\n${fields.map(([name, value]) => `${name}:${value}\r\n`).join('')}`;
 }
 
-/** Names of counters as they are shown. */
+/** Caches the INFO field name of each counter. */
 const fieldNames: Map<string, string> = new Map();
 
 function fieldNameOf(counter: string): string {
@@ -328,7 +334,7 @@ function fieldNameOf(counter: string): string {
 
 const units = ['B', 'K', 'M', 'G', 'T', 'P'];
 
-/** As Redis prints sizes for people: `1.50M`. */
+/** Formats a size as Redis does: `1.50M`. */
 function human(bytes: number): string {
   if (bytes < 1024) return `${bytes}B`;
   let size = bytes;

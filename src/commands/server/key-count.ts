@@ -1,11 +1,12 @@
 /**
- * How many keys there are, for DBSIZE and INFO.
+ * Counts keys for DBSIZE and INFO.
  *
- * The disk engine keeps that number. Nodes with the memory engine, and those of the first release, walk over all their
- * rows, which takes seconds where there are hundreds of thousands, and holds up whatever else is asked. Monitors ask INFO every few seconds, and some
- * clients at each connect. So few keys are counted whenever somebody asks, and the answer is exact. Many are
- * counted a piece at a time with long pauses, while INFO tells what was counted last; and what DBSIZE counted
- * is good for a while.
+ * The disk engine maintains a key count. Nodes with the memory engine, and nodes of release 0.1.0, scan all
+ * their rows, which takes seconds for hundreds of thousands of keys and delays other requests. Monitors send
+ * INFO every few seconds, and some clients on every connect.
+ *
+ * A small key space is therefore counted exactly on every request. A large one is counted in chunks with long
+ * pauses while INFO reports the previous result, and DBSIZE caches its result for a while.
  */
 
 import type { CodedError } from '../../base/errors.ts';
@@ -13,42 +14,48 @@ import { type CountDone, REQUEST_DEFAULTS, type RequestOptions } from '../../nod
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { type KeyFigures, type KeySources, sampleKeys } from './key-sample.ts';
 
-/** Up to so many keys INFO has counted at once. */
+/** INFO counts up to this many keys without pausing. */
 const keysAtOnce = 10_000;
 const slotsFirst = 64;
-/** About so many keys are a piece. */
+/** Approximate number of keys per chunk. */
 const keysEach = 2000;
-/** A pause is so many times as long as the piece before it took: counting takes a twentieth of the time. */
+/** After a chunk, pause for this multiple of its duration, which limits counting to 5% of the time. */
 const pauseFactor = 19;
-/** INFO waits no longer for a count that somebody does not answer, milliseconds. */
+/** How long INFO waits for a count from an unresponsive node. */
 const patienceMs = 250;
-/** Of more keys than this, what DBSIZE counted is good for so many times as long as it took. */
+/** Above this many keys, DBSIZE caches its result for `cacheFactor` times the duration of the count. */
 const keysKept = 100_000;
 const keptFactor = 10;
-/** Of so many, a sample takes longer than to count them: it is good for a minute, and the next one is taken before, milliseconds. */
+/**
+ * With that many keys, sampling takes longer than counting. A sample is valid for a minute, and is refreshed
+ * in the background once it is `sampleRefreshMs` old.
+ */
 const sampleGoodMs = 60_000;
 const sampleRenewedMs = 5000;
 
-/** Undefined as long as nothing is known. */
+/** Receives undefined if no count is available yet. */
 type Told = (figures: KeyFigures | undefined) => void;
 
 export class KeyCount {
-  /** What was counted last for INFO. */
+  /** The last result counted for INFO. */
   #figures: KeyFigures | undefined;
-  /** Of the count for INFO; nobody waits for a long one. */
+  /** The state of the count for INFO. Requests do not wait for a `long` count. */
   #state: 'idle' | 'quick' | 'long' = 'idle';
-  /** Who waits for the quick count under way; and who came later, whose writes it may have missed. */
+  /**
+   * Requests waiting for the quick count in progress, and later requests, whose preceding writes that count
+   * may have missed.
+   */
   #waiting: Told[] = [];
   #late: Told[] = [];
   #counts = 0;
-  /** What DBSIZE counted, and until when it is good, monotonic milliseconds. */
+  /** The cached DBSIZE result and its expiry, in monotonic milliseconds. */
   #kept: { readonly keys: number; readonly until: number } | undefined;
   #isRenewed = false;
-  /** The last sample of very many keys, and when it was begun, or the next one. */
+  /** The last sample of a large key space, and when it or its refresh started. */
   #sample: { readonly figures: KeyFigures; at: number } | undefined;
   #flushes = 0;
 
-  /** The keys there are when it is called, or shortly before that if they are very many. */
+  /** Counts the keys. For a large key space the result may be a recently cached one. */
   count({ node }: KeySources, options: RequestOptions, done: CountDone): void {
     const from = node.monotonic();
     if (this.#kept !== undefined && (this.#isRenewed || from < this.#kept.until)) {
@@ -66,7 +73,7 @@ export class KeyCount {
     });
   }
 
-  /** The same, and how many of them expire. */
+  /** Counts the keys as `count` does, and samples their expiry times. */
   figures(
     sources: KeySources,
     options: RequestOptions,
@@ -96,7 +103,10 @@ export class KeyCount {
     });
   }
 
-  /** Tells at once, or after a moment, what can be known without holding up others. */
+  /**
+   * Reports the best result that is available immediately or after a short wait, without delaying other
+   * requests.
+   */
   estimate(sources: KeySources, told: Told): void {
     const isLong = this.#state === 'long' || (this.#figures?.keys ?? 0) > keysAtOnce;
     if (isLong) told(this.#figures);
@@ -105,7 +115,7 @@ export class KeyCount {
     if (this.#state === 'idle') this.#begin(sources);
   }
 
-  /** All keys are gone. */
+  /** Resets the cached results after all keys were flushed. */
   flushed(): void {
     this.#flushes++;
     this.#figures = { keys: 0, expires: 0, averageTtlMs: 0 };
@@ -130,7 +140,7 @@ export class KeyCount {
     });
   }
 
-  /** Counts on, in pieces, from a slot before which there are so many keys. */
+  /** Continues the chunked count at `slot`, with `before` keys counted so far. */
   #countFrom(sources: KeySources, slot: number, before: number, flushes: number): void {
     const { node, facts } = sources;
     const from = node.monotonic();
@@ -157,13 +167,16 @@ export class KeyCount {
     });
   }
 
-  /** Nobody is to wait for it: where nothing is known yet, INFO tells what the slots counted so far promise. */
+  /**
+   * Moves the count to the background. If no usable result exists yet, INFO extrapolates from the slots
+   * counted so far.
+   */
   #goOnForLong(sources: KeySources, promised: number): void {
     if (this.#state === 'long') return;
     this.#state = 'long';
     const known = this.#figures;
     sampleKeys(sources, promised, (figures) => {
-      // Not where a flush came between.
+      // Skip the update if a flush happened in between.
       if (this.#figures === known && (known?.keys ?? 0) <= keysAtOnce) this.#figures = figures;
       this.#tellAll();
     });
@@ -176,13 +189,13 @@ export class KeyCount {
     this.#late = [];
     this.#tellAll();
     if (late.length === 0) return;
-    // One count for all of them: after a failure every client connects again and asks.
+    // Run one count for all of them, because after a failure every client reconnects and sends INFO.
     this.estimate(sources, (found) => {
       for (const told of late) told(found);
     });
   }
 
-  /** Nobody waits any longer. */
+  /** Completes all waiting requests with the last result. */
   #tellAll(): void {
     const all = [...this.#waiting, ...this.#late];
     this.#waiting = [];

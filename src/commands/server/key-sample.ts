@@ -1,6 +1,7 @@
 /**
- * How many keys will expire, and when, from a sample of them: no node counts that. Of few keys all are looked
- * at, so that the answer is exact; of many so many that the share is right to a few percent.
+ * Estimates the number of keys with an expiry and their mean TTL by sampling, since nodes do not track
+ * either. A small key space is read in full, so the result is exact. For a large one, the proportion is
+ * accurate to a few percent.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -10,28 +11,28 @@ import { SLOT_COUNT } from '../../ring/slots.ts';
 import { rowExpireAt } from '../../rows/row.ts';
 import type { ServerFacts } from '../core/server-context.ts';
 
-/** What it takes of what a command can reach. */
+/** The parts of the command context that counting needs. */
 export interface KeySources {
   readonly node: NodeApi;
   readonly facts: ServerFacts;
 }
 
-/** What the section `keyspace` of INFO tells. */
+/** The values of one line of INFO keyspace. */
 export interface KeyFigures {
   readonly keys: number;
   readonly expires: number;
-  /** Mean time to live of the keys that expire, milliseconds; 0 without any. */
+  /** The mean TTL of the keys that have one, or 0 if there are none. */
   readonly averageTtlMs: number;
 }
 
-/** So many keys are looked at one by one. */
+/** Up to this many keys are read in full. */
 const keysMax = 200;
-/** Of more, so many places of the ring are looked at, and at each so many keys. */
+/** Otherwise the sample is `keysPerPosition` keys from each of this many random ring positions. */
 const places = 8;
 const keysAtPlace = 25;
 const placesPerSlot = 2 ** 32;
 
-/** @param keys how many there are in the database. What cannot be read is left out of the sample. */
+/** Samples a database, skipping keys that cannot be read. @param keys the number of keys in the database */
 export function sampleKeys(
   sources: KeySources,
   keys: number,

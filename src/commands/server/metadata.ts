@@ -1,8 +1,8 @@
 /**
- * Server commands, as data.
+ * Metadata of the server commands.
  *
- * Names, arities, flags and categories are those of Redis, since tools read them; see `src/commands/core/command.ts` for what
- * each field means.
+ * Names, arities, flags and categories match Redis, because tools read them. `src/commands/core/command.ts`
+ * documents the fields.
  */
 
 import type { CommandSpec } from '../core/command.ts';

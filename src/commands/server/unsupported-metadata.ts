@@ -1,5 +1,6 @@
 /**
- * Commands that make no sense in a store without a master, or that nobody may give here: each is answered with an error that says why.
+ * Redis commands that Dure does not support, mostly because it has no master. Each returns an error that
+ * explains why.
  */
 
 import type { CommandSpec } from '../core/command.ts';
@@ -27,7 +28,7 @@ const apart = 'admin noscript no_async_loading';
 const follower = 'admin noscript stale no_async_loading';
 const master = '(args=(host-port=host port:integer)|(no-one=(NO) ONE))';
 
-/** Those that stand alone. */
+/** Unsupported top-level commands. */
 export const REFUSED_COMMANDS: readonly CommandSpec[] = [
   ...refused(
     'server',

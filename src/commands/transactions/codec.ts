@@ -1,9 +1,10 @@
 /**
- * A transaction on its way to the coordinator of its slot, and the replies on their way back.
+ * The wire encoding of a MULTI/EXEC transaction sent to the coordinator of its slot, and of its replies.
  *
- * The arguments of the program `exec`: the database and what was watched, how many arguments each command has, and then all these
- * arguments one after the other. They are part of the protocol between nodes: change them only by adding. The reply is an
- * array of the replies in RESP3, or null where something that was watched has changed. Short ones are answered as they are.
+ * The arguments of the `exec` transaction are a header (the database and the watched keys), the argument
+ * count of each command, and then all command arguments in order. They are part of the peer protocol, so only
+ * additive changes are allowed. The reply is a RESP3 array of the commands' replies, or null if a watched key
+ * has changed. Short replies are returned without RESP encoding.
  */
 
 import { ByteReader, type ByteString, type ByteWriter, briefWriter, WriterFull } from '../../base/bytes.ts';
@@ -15,29 +16,32 @@ import { NULL_ARRAY, type RespValue, SimpleString } from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { type CallerRights, readCallerRights, writeCallerRights } from '../scripting/caller.ts';
 
-/** The name of the program. */
+/** The transaction's name in the peer protocol. */
 export const EXEC_PROGRAM = 'exec';
 
-/** A key as WATCH saw it. */
+/** The state of a key when WATCH read it. */
 export interface WatchedKey {
   readonly key: ByteString;
   /** `Versions.context`. */
   readonly context: Uint8Array;
-  /** A context stays the same when a value expires. */
+  /** Needed because the context does not change when a value expires. */
   readonly isThere: boolean;
 }
 
 export interface SlotTransaction {
-  /** Of the commands; the keys that are watched say it themselves. */
+  /** The database of the commands. Watched keys carry their own database prefix. */
   readonly database: number;
   readonly watched: readonly WatchedKey[];
-  /** Of the connection, left out for 2: some replies have another form in 3, not just other types. */
+  /**
+   * The connection's RESP version, 2 by default. Some replies differ in structure in RESP3, not only in
+   * types.
+   */
   readonly protocol?: 2 | 3;
   /** See `KeysApi`. */
   readonly eventClasses: number;
-  /** See `ScriptRun`: for scripts in it. */
+  /** The caller's permissions, for scripts in the transaction. See `ScriptRun`. */
   readonly rights?: CallerRights | undefined;
-  /** The name of each command and its arguments. */
+  /** Each command's name and arguments. */
   readonly commands: readonly (readonly Uint8Array[])[];
 }
 
@@ -48,7 +52,10 @@ export function encodeTransaction(transaction: SlotTransaction): readonly Uint8A
   return all;
 }
 
-/** Each change of a collection is a transaction of one command, so the usual heads and counts are made once: by database, and by count. */
+/**
+ * Every collection write is a single-command transaction, so the common headers (by database) and argument
+ * counts are preallocated.
+ */
 const plainHeads: readonly Uint8Array[] = Array.from({ length: DATABASE_COUNT }, (_, database) =>
   Uint8Array.of(database, 0, 0, 0, 0),
 );
@@ -67,7 +74,7 @@ function headOf({ database, watched, protocol = 2, eventClasses, rights }: SlotT
     writer.u8(isThere ? 1 : 0);
     writer.blob(context);
   }
-  // Released nodes read no further.
+  // Optional trailing fields, which older nodes do not read.
   if (hasMore) {
     writer.u8(protocol);
     writer.u16(eventClasses);
@@ -84,7 +91,7 @@ function countsOf(commands: SlotTransaction['commands']): Uint8Array {
   return counts.view();
 }
 
-/** Whether a transaction depends on keys that were watched. */
+/** Returns true if an encoded transaction has watched keys. */
 export function isWatched([head]: readonly Uint8Array[]): boolean {
   if (head === undefined) return false;
   const reader = new ByteReader(head);
@@ -92,7 +99,7 @@ export function isWatched([head]: readonly Uint8Array[]): boolean {
   return reader.u32() > 0;
 }
 
-/** @throws CodedError `protocol` for what `encodeTransaction` never makes. */
+/** @throws CodedError `protocol` if the arguments are malformed */
 export function decodeTransaction(args: readonly Uint8Array[]): SlotTransaction {
   const [head, counts] = args;
   if (head === undefined || counts === undefined) throw broken();
@@ -125,17 +132,17 @@ function broken(): CodedError {
   return new CodedError('protocol', 'fail', 'a transaction that makes no sense; nothing was written');
 }
 
-/** Replies of our own nodes: a script may answer with long lines, and with tables deep in each other. */
+/** Relaxed parser limits for replies from peers: a script may return long lines and deeply nested tables. */
 const replyLimits = {
   ...REPLY_LIMITS_DEFAULT,
   depthMax: 256,
   lineBytesMax: REPLY_LIMITS_DEFAULT.bulkBytesMax,
 };
 
-/** @throws CodedError `invalid` for more than `bytesMax` */
+/** @throws CodedError `invalid` if the result exceeds `bytesMax` */
 export function encodeReplies(replies: readonly RespValue[], bytesMax: number): Uint8Array {
   const writer = briefWriter(64);
-  // Room is made for the longest header there is.
+  // Leave headroom, because the encoder reserves space for the longest possible header.
   writer.bytesMax = 2 * bytesMax;
   try {
     writeList(writer, replies);
@@ -152,13 +159,14 @@ function tooLong(bytesMax: number): CodedError {
 }
 
 /**
- * The replies of a transaction, as they come. One that may be large is encoded when the next comes: so it is noticed in time
- * that a short command asks for a large collection again and again.
+ * Collects the replies of a transaction. A potentially large reply is encoded when the next one is added, so
+ * the size limit stops a short transaction that reads a large collection repeatedly before it uses much
+ * memory.
  */
 export class ReplyList {
   readonly #bytesMax: number;
   #held: RespValue[] = [];
-  /** Those before the ones that are held. */
+  /** The encoded replies that precede `#pending`. */
   #writer: ByteWriter | undefined;
   #count = 0;
 
@@ -166,14 +174,14 @@ export class ReplyList {
     this.#bytesMax = bytesMax;
   }
 
-  /** @throws CodedError `invalid` for more than `bytesMax` */
+  /** @throws CodedError `invalid` if the replies exceed `bytesMax` */
   add(reply: RespValue): void {
     if (this.#count > 0 && mayBeLarge(this.#held.at(-1)!)) this.#encodeHeld();
     this.#held.push(reply);
     this.#count++;
   }
 
-  /** What `decodeReplies` reads. @throws CodedError `invalid` for more than `bytesMax` */
+  /** Returns the input for `decodeReplies`. @throws CodedError `invalid` if the replies exceed `bytesMax` */
   end(): UpdateReply {
     const held = this.#held;
     if (this.#writer === undefined) return areShort(held) ? held : encodeReplies(held, this.#bytesMax);
@@ -212,16 +220,19 @@ function writeList(writer: ByteWriter, replies: readonly RespValue[]): void {
 
 function writeItems(writer: ByteWriter, replies: readonly RespValue[]): void {
   for (const reply of replies) {
-    // Who is answered in RESP2 tells no array from no value.
+    // Encode a null array in RESP2, which distinguishes it from a null string for RESP2 clients.
     if (isList(reply)) writeList(writer, reply);
     else encodeReply(writer, reply, reply === NULL_ARRAY ? 2 : 3);
   }
 }
 
-/** Bytes of replies that are answered as they are. */
+/** The largest total size of replies that are returned without RESP encoding. */
 const shortBytesMax = 65_536;
 
-/** Whether replies need not be encoded: numbers, values and nothing. Most are, of commands that change something. */
+/**
+ * Returns true if the replies need no encoding: only integers, short strings and nulls, as most write
+ * commands return.
+ */
 function areShort(replies: readonly RespValue[]): replies is readonly (number | Uint8Array | null)[] {
   let bytes = 0;
   for (const reply of replies) {

@@ -1,13 +1,15 @@
 /**
  * MULTI, EXEC, DISCARD, WATCH and UNWATCH.
  *
- * What stands between MULTI and EXEC is queued by the dispatcher. EXEC sends the commands of each slot to its coordinator as one
- * program (`src/commands/operations.ts`), which carries them out as a whole, and puts the replies in order. A command whose keys lie in
- * several slots, or that concerns all keys, is carried out as if it stood alone, after all before it and before all after
- * it: so `MSET` and the like work in the transactions that libraries make of every pipeline. Commands that ask for no data are carried
- * out last.
+ * The dispatcher queues the commands between MULTI and EXEC. EXEC sends each slot's commands to that slot's
+ * coordinator as one transaction (`src/commands/operations.ts`), which executes them atomically, and then
+ * puts the replies in queue order.
  *
- * With WATCH a transaction is all or nothing, so its keys and those that are watched must lie in one slot.
+ * A command whose keys span slots, or that applies to all keys, runs on its own, after all earlier commands
+ * and before all later ones. This lets `MSET` and similar commands work with libraries that wrap every
+ * pipeline in MULTI/EXEC. Commands that access no data run last.
+ *
+ * With WATCH the transaction is all-or-nothing, so its keys and the watched keys must be in one slot.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -60,7 +62,7 @@ function watch(call: Call): void {
     (key, _, done) => call.data.readVersions(key, call.requestOptions, done),
     (seen) => {
       for (const [index, key] of keys.entries()) {
-        // What was watched before stays as it was seen then.
+        // A key that is already watched keeps the state recorded by the first WATCH.
         if (session.watched.has(key)) continue;
         const { context, versions } = seen[index]!;
         session.watched.set(key, { key, context, isThere: versions.length > 0 });
@@ -85,7 +87,7 @@ function exec(call: Call): void {
   new Execution(call, queued.list, watched).start();
 }
 
-/** Where a queued command is carried out. */
+/** Where a queued command runs: at its slot's coordinator, across slots, or on this node. */
 type Place = 'slot' | 'everywhere' | 'here';
 
 function placeOf(table: CommandLookup, { index, keys }: QueuedCommand): Place {
@@ -97,18 +99,21 @@ function placeOf(table: CommandLookup, { index, keys }: QueuedCommand): Place {
 class Execution {
   readonly #call: Call;
   readonly #queued: readonly QueuedCommand[];
-  /** What is sent of them to other nodes. */
+  /** The queued commands as sent to coordinators, with script sources inlined. */
   #commands: readonly (readonly Uint8Array[])[] = [];
   readonly #watched: readonly WatchedKey[];
   readonly #replies: RespValue[];
   #at = 0;
-  /** Places in the queue of the commands of each slot that are to be sent next. */
+  /** For each slot, the queue indices of the commands to send next. */
   #bySlot: Map<number, number[]> = new Map();
-  /** The same of those that ask for no data. */
+  /** The queue indices of the commands that access no data. */
   readonly #here: number[] = [];
-  /** Something was carried out: a failure later on is told for the commands it is of. */
+  /** Some commands have run, so a later failure is reported per command rather than for the whole EXEC. */
   #isBegun = false;
-  /** What is next may be answered at once: `#advance`, and not the stack, goes on then. */
+  /**
+   * Trampoline state: a step may complete synchronously, and the loop in `#resume` then continues without
+   * recursion.
+   */
   #isAdvancing = false;
   #isHeld = false;
 
@@ -147,7 +152,7 @@ class Execution {
     this.#isAdvancing = false;
   }
 
-  /** Gathers commands by their slots up to one that has to wait for them, and begins what is next. */
+  /** Groups commands by slot up to the next cross-slot command, and starts the next step. */
   #advance(): void {
     for (; this.#at < this.#queued.length; this.#at++) {
       const queued = this.#queued[this.#at]!;
@@ -230,7 +235,7 @@ class Execution {
     });
   }
 
-  /** Carries out one command as if it stood alone. */
+  /** Executes one command on its own, outside any slot's transaction. */
   #alone(at: number): void {
     const { context, data, session, requestOptions } = this.#call;
     const { index, args, keys } = this.#queued[at]!;
@@ -253,7 +258,10 @@ class Execution {
   }
 }
 
-/** Sends the commands of calls on keys of one slot to its coordinator as one program. `done` gets a reply for each, or the error. */
+/**
+ * Sends calls on the keys of one slot to its coordinator as one transaction. `done` receives one reply per
+ * call, or the error.
+ */
 export function sendProgram(
   calls: readonly Call[],
   done: (error: CodedError | undefined, replies: readonly RespValue[]) => void,
@@ -280,8 +288,9 @@ export function sendProgram(
 }
 
 /**
- * The key that a program is addressed to. Its coordinator is sent only the policy of that key, and applies it to all keys if it differs
- * from the key's own. So under `DURE.WITH` or `DURE.CONSISTENCY` it must be a key whose policy the override changes.
+ * Returns the key that a transaction is routed by. The coordinator receives only that key's policy, and
+ * applies it to all keys if it differs from the key's own. Under `DURE.WITH` or `DURE.CONSISTENCY`, it must
+ * therefore be a key whose policy the override changes.
  */
 function routingKeyOf(call: Call, commands: readonly Pick<Call, 'keys'>[]): ByteString {
   if (call.requestOptions.policy !== undefined) {
@@ -293,7 +302,10 @@ function routingKeyOf(call: Call, commands: readonly Pick<Call, 'keys'>[]): Byte
   return commands[0]!.keys[0]!;
 }
 
-/** Carries out the commands of several calls as one program, on keys of one slot, and answers each. @param then called afterwards */
+/**
+ * Executes calls on the keys of one slot as one transaction, and replies to each. @param then called
+ * afterwards
+ */
 export function performTogether(calls: readonly Call[], then: () => void = () => {}): void {
   sendProgram(calls, (error, replies) => {
     if (error?.code === 'invalid' && calls.length > 1) {
@@ -308,7 +320,10 @@ export function performTogether(calls: readonly Call[], then: () => void = () =>
   });
 }
 
-/** Nothing was written, as one of them cannot be carried out, or not with the others: that is no reason to refuse them all. */
+/**
+ * Executes the calls one at a time after their batch was rejected. Nothing was written, and one invalid call
+ * or combination should not fail the others.
+ */
 function performInTurn([call, ...others]: readonly Call[], then: () => void): void {
   if (call === undefined) then();
   else performTogether([call], () => performInTurn(others, then));
@@ -316,7 +331,7 @@ function performInTurn([call, ...others]: readonly Call[], then: () => void): vo
 
 export const TRANSACTIONS_HANDLERS: HandlerTable = { multi, exec, discard, watch, unwatch };
 
-/** What is not queued between MULTI and EXEC, but carried out at once. */
+/** Commands that run immediately between MULTI and EXEC instead of being queued. */
 export const NOT_QUEUED: ReadonlySet<string> = new Set([
   'multi',
   'exec',

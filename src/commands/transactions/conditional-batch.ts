@@ -1,23 +1,24 @@
 /**
- * Steps on keys of one slot, carried out as a whole if what they expect is so: what DURE.TRANSACT, `POST /v1/transactions`
- * and an embedded node ask for. MULTI and EXEC carry out commands whatever those reply; here one step that cannot be done
- * is the end of all.
+ * Conditional batches: steps on the keys of one slot, executed atomically if all their preconditions hold.
+ * They implement DURE.TRANSACT, `POST /v1/transactions` and the transactions of an embedded node. Unlike
+ * MULTI/EXEC, which continues after a failed command, one failed step aborts the batch.
  *
- * | Step             | Expects, or does                                                       | Result        |
- * |------------------|------------------------------------------------------------------------|---------------|
- * | `EXISTS`         | there is a value                                                       | null          |
- * | `ABSENT`         | there is none                                                          | null          |
- * | `VERSION` context| nobody wrote since a read gave this causal context                     | null          |
- * | `VALUE` bytes    | the value is this one                                                  | null          |
- * | `GET`            | reads                                                                  | value or null |
- * | `SET` value      | writes                                                                 | null          |
- * | `PEXPIRE` ms     | lets the value, if there is one, live so long from now                 | null          |
- * | `DEL`            | deletes                                                                | null          |
- * | `INCRBY` number  | adds to a whole number of 64 bits, 0 where there is none                | the sum       |
- * | `COMMAND` words  | a command on a collection: its name and its arguments but for the key  | its reply     |
+ * | Step              | Precondition or action                                                 | Result        |
+ * |-------------------|------------------------------------------------------------------------|---------------|
+ * | `EXISTS`          | the key exists                                                         | null          |
+ * | `ABSENT`          | the key does not exist                                                 | null          |
+ * | `VERSION` context | the key is unchanged since the read that returned this causal context  | null          |
+ * | `VALUE` bytes     | the key has this value                                                 | null          |
+ * | `GET`             | reads the value                                                        | value or null |
+ * | `SET` value       | writes the value                                                       | null          |
+ * | `PEXPIRE` ms      | sets the TTL, if the key exists                                        | null          |
+ * | `DEL`             | deletes the key                                                        | null          |
+ * | `INCRBY` number   | adds to a 64-bit integer; a missing key counts as 0                    | the sum       |
+ * | `COMMAND` tokens  | runs a collection command: its name and its arguments, without the key | its reply     |
  *
- * What steps expect is looked up first, in what was there before all of them; the others then go in their order, and each sees what
- * those before it did. The steps are part of the protocol between nodes: change them only by adding.
+ * Preconditions are evaluated first, against the state before the batch. The actions then run in order, and
+ * each sees the effects of the earlier ones. Steps are part of the peer protocol, so only additive changes
+ * are allowed.
  */
 
 import { BYTES_EMPTY, type ByteString, byteString, bytesOf, equalBytes, utf8Text } from '../../base/bytes.ts';
@@ -42,7 +43,7 @@ import { EXPIRE_AT_MAX } from '../core/arguments.ts';
 import { TRANSACTION_BYTES_MAX } from '../core/queued-commands.ts';
 import { UPDATES } from '../strings/updates.ts';
 
-/** The name of the program. */
+/** The transaction's name in the peer protocol. */
 export const TRANSACT_PROGRAM = 'transact';
 
 export const STEP_WORDS = [
@@ -62,7 +63,7 @@ export type StepWord = (typeof STEP_WORDS)[number];
 export interface Step {
   readonly key: ByteString;
   readonly word: StepWord;
-  /** Empty for a step that needs none. */
+  /** Empty if the step takes no argument. */
   readonly argument: Uint8Array;
 }
 
@@ -70,26 +71,29 @@ export type StepResult = Uint8Array | bigint | null;
 
 export interface Transacted {
   /**
-   * Places of the steps that found something else than they expect, or of the one that could not be done (a GET or INCRBY of
-   * something else). Empty: all is done; else nothing is.
+   * The indices of the steps whose precondition failed, or of the one action that failed (such as GET or
+   * INCRBY on the wrong type). If empty, all steps were applied; otherwise none was.
    */
   readonly failed: readonly number[];
-  /** One a step, if all is done. */
+  /** One result per step, if the batch was applied. */
   readonly results: readonly StepResult[];
 }
 
-/** What the words of a COMMAND begin with: commands of one key that are answered with a number, a value or nothing. */
+/** The commands allowed in a COMMAND step: single-key commands that return an integer, a string or null. */
 export const COLLECTION_COMMANDS: ReadonlySet<string> = new Set([
   ...['HSET', 'HDEL', 'RPUSH', 'LPUSH', 'LPOP', 'RPOP', 'LREM', 'SADD', 'SREM', 'ZADD', 'ZREM', 'XADD'],
 ]);
 
-/** Carries out a command on keys of a view. @param args its name, the key as it is stored, and the others */
+/**
+ * Executes a command against a view.
+ * @param args the command name, the key with its database prefix, and the remaining arguments
+ */
 export type CommandRunner = (
   view: KeysView,
   args: readonly Uint8Array[],
 ) => { readonly reply: RespValue; readonly events: readonly UpdateReply[] };
 
-/** Values that one transaction may give back, bytes. */
+/** Limits the total size of the values that one batch returns. */
 const resultBytesMax = 8 * 1024 * 1024;
 
 function encodeSteps(steps: readonly Step[]): readonly Uint8Array[] {
@@ -110,12 +114,15 @@ function decodeSteps(args: readonly Uint8Array[]): readonly Step[] {
   return steps;
 }
 
-/** Also of a key with several siblings, which no one value can be read of under some policies. */
+/**
+ * Returns true if the key exists. Unlike `view.get`, this works under policies that reject reading one value
+ * from several siblings.
+ */
 function isThere(view: KeysView, key: ByteString): boolean {
   return view.versions(key).versions.length > 0;
 }
 
-/** Whether a key was, before the transaction, as a step expects; true for one that expects nothing. */
+/** Returns true if a step's precondition held before the batch, or if the step is not a precondition. */
 function isMet(view: KeysView, { key, word, argument }: Step): boolean {
   switch (word) {
     case 'EXISTS':
@@ -123,7 +130,7 @@ function isMet(view: KeysView, { key, word, argument }: Step): boolean {
     case 'ABSENT':
       return !isThere(view, key);
     case 'VERSION':
-      // The context of a value that no reader was shown yet is empty.
+      // A value that no reader has seen yet has an empty context, which must never match.
       return argument.length > 0 && equalBytes(view.versions(key).context, argument);
     case 'VALUE': {
       const current = view.get(key);
@@ -134,14 +141,14 @@ function isMet(view: KeysView, { key, word, argument }: Step): boolean {
   }
 }
 
-/** What a transaction makes of a key. */
+/** A pending write to a key. */
 interface Drafted {
   readonly body: RowBody | undefined;
   /** See `KeysView.put`. */
   readonly isNew: boolean;
 }
 
-/** How the events of steps are called. */
+/** The keyspace event of each step. */
 const events: Partial<Readonly<Record<StepWord, string>>> = {
   SET: 'set',
   PEXPIRE: 'expire',
@@ -149,14 +156,14 @@ const events: Partial<Readonly<Record<StepWord, string>>> = {
   INCRBY: 'incrby',
 };
 
-/** The keys as the steps so far left them: written only when the last one is done. */
+/** Buffers the writes of a batch, which are applied only after its last step succeeds. */
 class Draft {
   readonly #view: KeysView;
-  /** What happened to keys: the key, then the name of the event. */
+  /** Keyspace events, as alternating keys and event names. */
   readonly events: UpdateReply[] = [];
   readonly #drafted: Map<ByteString, Drafted> = new Map();
   readonly #perform: CommandRunner;
-  /** Collections that were changed, which is done in place, and how many changes they had before. */
+  /** Collections modified in place, with their earlier change counts for rollback. */
   readonly #opened: { readonly collection: Collection; readonly changes: number }[] = [];
 
   constructor(view: KeysView, perform: CommandRunner) {
@@ -164,13 +171,13 @@ class Draft {
     this.#perform = perform;
   }
 
-  /** Takes back what was done to collections. */
+  /** Rolls back the changes to collections. */
   undo(): void {
     for (const { collection, changes } of this.#opened.reverse()) collection.rollBack(changes);
   }
 
   #command(key: ByteString, words: readonly Uint8Array[]): StepResult | undefined {
-    // What was put is written at the end, over whatever was done in place.
+    // Fail the step: the buffered write to this key would overwrite the in-place change.
     if (this.#drafted.has(key)) return undefined;
     const collection = this.#view.collection(key);
     this.#opened.push({ collection, changes: collection.changes });
@@ -186,7 +193,7 @@ class Draft {
     return drafted === undefined ? this.#view.get(key) : drafted.body;
   }
 
-  /** Notes what a step is about to do to its key, if others are to hear of it. */
+  /** Records the keyspace events that a step is about to cause. */
   note({ key, word }: Step): void {
     const event = events[word];
     if (event === undefined) return;
@@ -196,12 +203,12 @@ class Draft {
     else if (word === 'SET' || word === 'INCRBY') this.events.push(bytesOf(key), 'new', bytesOf(key), event);
   }
 
-  /** Goes on from what is there. */
+  /** Buffers a write that derives from the current value. */
   #change(key: ByteString, body: RowBody): void {
     this.#drafted.set(key, { body, isNew: this.#drafted.get(key)?.isNew === true });
   }
 
-  /** @returns undefined if it cannot be done */
+  /** Executes a step, and returns its result, or undefined if it fails. */
   carryOut({ key, word, argument }: Step): StepResult | undefined {
     switch (word) {
       case 'GET': {
@@ -243,7 +250,10 @@ class Draft {
   }
 }
 
-/** Replies the places of what failed, the results, and the events of keys if an argument more than the steps asks for them. */
+/**
+ * Replies with the indices of the failed steps and the results. If an extra argument follows the steps, the
+ * reply includes keyspace events.
+ */
 export const transactProgram = (perform: CommandRunner): Program => ({
   keysOf: (args) => [...new Set(decodeSteps(args).map(({ key }) => key))],
   run(view, args): UpdateReply {
@@ -282,8 +292,8 @@ type TransactDone = (
 ) => void;
 
 /**
- * Asks a node to carry out steps.
- * @param steps at least one
+ * Submits a batch to a node.
+ * @param steps must not be empty
  */
 export function transact(
   node: Pick<NodeApi, 'update' | 'policyOf' | 'replicas' | 'eventClasses' | 'tell'>,
@@ -309,7 +319,7 @@ export function transact(
   });
 }
 
-/** Why steps cannot be one transaction, or undefined. */
+/** Returns an error if the steps cannot run as one transaction. */
 function refusalOf(
   node: Pick<NodeApi, 'policyOf' | 'replicas'>,
   steps: readonly Step[],
@@ -344,7 +354,7 @@ function refused(why: string): CodedError {
   return new CodedError('invalid', 'fail', `${why}; nothing was written`);
 }
 
-/** A key in an error: not all of a long one. */
+/** Quotes a key for an error message, truncating a long one. */
 function quoted(key: ByteString): string {
   return `'${utf8Text(bytesOf(key.slice(0, 64)))}${key.length > 64 ? '…' : ''}'`;
 }

@@ -1,4 +1,4 @@
-/** The command table: transactions, see `commands.ts`. */
+/** Metadata of the transaction commands. See `commands.ts`. */
 
 import type { CommandSpec } from '../core/command.ts';
 

@@ -1,5 +1,6 @@
 /**
- * The keys of a transaction, to commands as if they were those of a node: each request is answered at once, from the view.
+ * Adapts a transaction's view to `KeysApi`, so that ordinary command handlers can run inside it. Every
+ * request completes synchronously.
  */
 
 import { assert } from '../../base/assert.ts';
@@ -22,7 +23,7 @@ import { BODY_DELETE_UNSEEN, KIND_TOMBSTONE, type RowBody, rowOfBody } from '../
 import { KEY_EVENT, type Published } from '../core/outbox.ts';
 import { eventsOf } from '../strings/events.ts';
 
-/** Errors that one command answers with, while the others of its transaction go on. */
+/** Errors that fail only one command, while the rest of its transaction continues. */
 const ownErrors: ReadonlySet<ErrorCode> = new Set(['pair-too-large', 'clock-offset', 'siblings']);
 
 export class ViewData implements KeysApi {
@@ -31,13 +32,13 @@ export class ViewData implements KeysApi {
   readonly #programs: ReadonlyMap<string, Program>;
   readonly eventClasses: number;
   readonly #outbox: Published[];
-  /** What the view threw that ends the whole transaction, whatever the command made of it. */
+  /** An error thrown by the view that aborts the whole transaction, even if the command caught it. */
   failure: unknown = undefined;
 
   /**
-   * @param programs those that a command may ask for: EVAL in a transaction
+   * @param transactions the nested transactions that a command may run, such as EVAL inside MULTI/EXEC
    * @param eventClasses see `KeysApi`
-   * @param outbox takes the events
+   * @param outbox collects keyspace events
    */
   constructor(
     view: KeysView,
@@ -66,13 +67,16 @@ export class ViewData implements KeysApi {
     this.#outbox.push({ kind: KEY_EVENT, channel: event, message: bytesOf(key) });
   }
 
-  /** Whether a write makes a key that clients want to hear of. */
+  /** Returns true if a write creates the key and `new` events are enabled. */
   #isNew(key: ByteString, body: RowBody): boolean {
     if ((this.eventClasses & EVENTS_NEW) === 0 || body.kind === KIND_TOMBSTONE) return false;
     return this.#view.get(key) === undefined;
   }
 
-  /** What `look` gives, or the error that is the command's own. */
+  /**
+   * Returns the result of `action`, or its error if that fails only this command. Other errors are recorded
+   * and rethrown.
+   */
   #try<T>(look: () => T): T | CodedError {
     try {
       return look();
@@ -157,7 +161,7 @@ export class ViewData implements KeysApi {
     return this.#try(() => this.#view.put(key, body, isNew)) ?? undefined;
   }
 
-  /** How a key is used is known to engines alone. */
+  /** Access statistics exist only in the storage engine. */
   idleSeconds(): number | undefined {
     return undefined;
   }
