@@ -20,7 +20,7 @@ export interface Patch {
   readonly broken: string;
 }
 
-/** Strict keys go by a quorum each, as with members of protocol 5: where a bug of that way is to show. */
+/** Sends linearizable keys down the leaderless quorum path that strict siblings use, so that a bug of that path shows on them. */
 export const NOT_LED: Patch = {
   file: 'src/node/consensus/slot-consensus.ts',
   sound: 'if (!isSerial(policy, this.#context.n)) return false;',

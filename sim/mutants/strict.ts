@@ -155,17 +155,6 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
     ],
   },
   {
-    name: 'record-left-to-protocol-5',
-    bug: 'a record whose slot has an owner of protocol 5 by now waits for a lead that nobody takes any more',
-    patches: [
-      {
-        file: 'src/node/consensus/slot-consensus.ts',
-        sound: 'this.#records.clear(slot, this.#records.record(slot)!);',
-        broken: '',
-      },
-    ],
-  },
-  {
     name: 'own-copy-believed',
     bug: 'a leader takes its own copy of a key for the newest and asks nobody',
     patches: [

@@ -127,7 +127,6 @@ export class PolicyDocument {
   readonly #rules: ReadonlyMap<ByteString, StampedRule>;
   #digest: PolicyDigest | undefined = undefined;
   #joinedCount: number | undefined = undefined;
-  #withoutNotes: PolicyDocument | undefined = undefined;
 
   private constructor(rules: ReadonlyMap<ByteString, StampedRule>) {
     this.#rules = rules;
@@ -178,14 +177,6 @@ export class PolicyDocument {
       merged.set(rule.prefix, next);
     }
     return merged === undefined ? this : new PolicyDocument(withoutOldest(merged));
-  }
-
-  /** Its policies alone: a node of protocol 5 cannot read notes. */
-  get withoutNotes(): PolicyDocument {
-    this.#withoutNotes ??= new PolicyDocument(
-      new Map([...this.#rules].filter(([prefix]) => !prefix.startsWith(NOTE_PREFIX))),
-    );
-    return this.#withoutNotes;
   }
 
   /** Equal for equal documents, and as good as never for others. */

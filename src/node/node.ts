@@ -607,12 +607,12 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#events.tell(key, event);
   }
 
-  takesPrograms(key: ByteString): boolean {
-    return this.#requests.updates.takesPrograms(key);
+  takesPrograms(_key: ByteString): boolean {
+    return true;
   }
 
   get takesDatabases(): boolean {
-    return this.#wide.takesDatabases;
+    return true;
   }
 
   scan(cursor: number, count: number, options: RequestOptions, done: ScanDone, database?: number): void {

@@ -2,8 +2,8 @@
  * Flush marks: up to which stamp a database was emptied. Every row not above the mark of its database is dead, wherever it
  * comes from and however late.
  *
- * FLUSHALL raises the marks of all databases, FLUSHDB that of one. The least of them is what nodes of protocol 5, which know
- * one database, take for the flush stamp, and what is stored and sent as such; the others follow where they are above it.
+ * FLUSHALL raises the marks of all databases, FLUSHDB that of one. The least of them is stored and sent
+ * as the mark of all databases; the others follow where they are above it.
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';

@@ -27,7 +27,7 @@ import { CodedError } from '../base/errors.ts';
 export const PROTOCOL_VERSION = 7;
 
 /** The oldest version that is still spoken, so that a cluster can be upgraded one node at a time. */
-export const PROTOCOL_VERSION_LEAST = 5;
+export const PROTOCOL_VERSION_LEAST = 6;
 
 const versionAt = 8;
 const bootIdAt = 9;

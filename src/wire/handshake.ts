@@ -162,6 +162,24 @@ export function isVersionRefusal(reason: string): boolean {
   return reason.startsWith(versionRefusal);
 }
 
+/** The latest protocol of release 0.1.0, which this release does not speak. */
+const firstReleaseProtocol = 5;
+
+function firstReleaseAdvice(peer: NodeId): string {
+  return (
+    `"${peer}" runs release 0.1.0, which cannot share a cluster with this release; ` +
+    'upgrade every node to 0.2.0 first, or stop all nodes and start them with this release'
+  );
+}
+
+/**
+ * The reason to log for a refusal that `peer` sent. A node of 0.1.0 cannot know the upgrade path, so its advice is replaced.
+ */
+export function explainRefusal(peer: NodeId, reason: string): string {
+  if (!isVersionRefusal(reason) || !reason.includes(` ${firstReleaseProtocol}; `)) return reason;
+  return `${reason.slice(0, reason.lastIndexOf(';'))}; ${firstReleaseAdvice(peer)}`;
+}
+
 /** Members are named up to so many. */
 const namesMax = 8;
 
@@ -198,6 +216,11 @@ export function checkHello(mine: HandshakeIdentity, hello: Hello): string | unde
 function checkVersion(mine: HandshakeIdentity, hello: Hello): string | undefined {
   const { protocolVersion: latest, protocolVersionLeast: least } = mine;
   if (hello.protocolVersion <= latest && hello.protocolVersion >= least) return undefined;
+  if (hello.protocolVersion <= firstReleaseProtocol && least > firstReleaseProtocol) {
+    // 0.1.0 tries 5 and then 4. Both get the same reason, because only a new reason is logged as a warning.
+    const versions = `"${hello.nodeId}" speaks ${firstReleaseProtocol} or earlier, "${mine.nodeId}" speaks ${least} to ${latest}`;
+    return `${versionRefusal}: ${versions}; ${firstReleaseAdvice(hello.nodeId)}`;
+  }
   const theirs = `${versionRefusal}: "${hello.nodeId}" speaks ${hello.protocolVersion}, "${mine.nodeId}" speaks`;
   if (least >= latest) return `${theirs} ${latest}; run the same release on both`;
   return `${theirs} ${least} to ${latest}; run releases on both that follow each other`;

@@ -40,7 +40,6 @@ const STAMP_BYTES = 20;
 const readStampOnly = 1;
 const readStrict = 2;
 const readAsLeader = 4;
-/** Nodes of protocol 5 pass over it. */
 const readHeadEnough = 8;
 const timeoutMaxMs = 0xffff;
 

@@ -248,7 +248,8 @@ async function compareSurface(release: Release, nodes: Nodes): Promise<void> {
 
 for (const release of RELEASES) {
   const { lone, cluster } = readManifest(release);
-  describe(`the data of a lone node of ${release.commit}, killed at its work`, () => testLone(release, lone));
-  describe(`the data of three nodes of ${release.commit}, of which one was away when the others were killed`, () =>
+  describe(`the data of a lone node of ${release.version}, killed at its work`, () =>
+    testLone(release, lone));
+  describe(`the data of three nodes of ${release.version}, of which one was away when the others were killed`, () =>
     testCluster(release, cluster));
 }

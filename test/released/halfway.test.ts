@@ -12,14 +12,14 @@ import type { MoveFigures } from '../../src/node/api/move-figures.ts';
 import { DURE } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 import { Nodes } from './nodes.ts';
-import { FIRST_RELEASE, installReleased } from './package.ts';
+import { installReleased, SECOND_RELEASE } from './package.ts';
 
 const founders = ['n1', 'n2', 'n3'];
 const keys = Array.from({ length: 300 }, (_, i) => `key-${i}`);
 
-describe('a node of the release that was killed halfway', () => {
+describe('a node of 0.2.0 that was killed halfway', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-halfway-'));
-  const installed = installReleased(FIRST_RELEASE, join(directory, 'program'));
+  const installed = installReleased(SECOND_RELEASE, join(directory, 'program'));
   const limits = { silenceMaxMs: '3s', moveBytesPerSecond: '64KiB' };
   const nodes = new Nodes(directory, [...founders, 'n4'], { partitions: 16, limits });
 

@@ -13,13 +13,15 @@ import { brotliDecompressSync } from 'node:zlib';
 const own = fileURLToPath(new URL('../../node_modules/', import.meta.url));
 
 export interface Release {
+  readonly version: string;
+  /** Also the name of its folder of fixtures. */
   readonly commit: string;
   /** The latest peer protocol that it speaks. */
   readonly protocol: number;
 }
 
-export const FIRST_RELEASE: Release = { commit: '37bd41f', protocol: 5 };
-export const SECOND_RELEASE: Release = { commit: 'cfb33fa1', protocol: 6 };
+export const FIRST_RELEASE: Release = { version: '0.1.0', commit: '37bd41f', protocol: 5 };
+export const SECOND_RELEASE: Release = { version: '0.2.0', commit: 'cfb33fa1', protocol: 6 };
 export const RELEASES: readonly Release[] = [FIRST_RELEASE, SECOND_RELEASE];
 
 export function releaseNamed(commit: string | undefined): Release {
@@ -57,10 +59,13 @@ export function installReleased(release: Release, directory: string): ReleasedPa
   const modules = join(directory, 'node_modules');
   unpack(release, 'package.tar.br', modules);
   const root = join(modules, 'dure');
-  const { dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
+  const { dependencies, optionalDependencies } = JSON.parse(
+    readFileSync(join(root, 'package.json'), 'utf8'),
+  ) as {
     dependencies: Record<string, string>;
+    optionalDependencies?: Record<string, string>;
   };
-  for (const name of [...Object.keys(dependencies), '@types/node']) {
+  for (const name of [...Object.keys({ ...dependencies, ...optionalDependencies }), '@types/node']) {
     const found = existsSync(join(own, name));
     if (!found && optional.has(name)) continue;
     assert.ok(found, `the released package needs ${name} to run: keep it among the devDependencies`);

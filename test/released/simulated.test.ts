@@ -1,5 +1,5 @@
 /**
- * Simulated clusters of each release that become present ones, one node after the other, while clients and faults do their worst. All
+ * Simulated clusters of the previous release that become present ones, one node after the other, while clients and faults do their worst. All
  * promises of the simulation hold, and no node of the release is sent what it takes for damage.
  */
 
@@ -13,22 +13,15 @@ import type { Cluster, NodeFactory, SimulatedNode } from '../../sim/cluster.ts';
 import { drawPlan, type Plan, type PlanBias } from '../../sim/plan.ts';
 import { type Guest, NODE_FACTORY, runPlan, simMembers } from '../../sim/run.ts';
 import type { Schedule } from '../../sim/schedule.ts';
-import { CodedError } from '../../src/base/errors.ts';
 import { Prng } from '../../src/base/prng.ts';
-import type { PolicyTable } from '../../src/coordinator/policy.ts';
-import type { place } from '../../src/ring/placement.ts';
-import { Table } from '../../src/ring/table.ts';
 import { PROTOCOL_VERSION } from '../../src/wire/frame.ts';
-import { FIRST_RELEASE, installReleased, RELEASES, type Release } from './package.ts';
+import { installReleased, type Release, SECOND_RELEASE } from './package.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dure-simulated-release-'));
 after(() => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }));
 
 interface Released extends Release {
   readonly Node: new (...given: Parameters<NodeFactory>) => SimulatedNode;
-  readonly PolicyTable: typeof PolicyTable;
-  readonly place: typeof place;
-  readonly Table: typeof Table;
 }
 
 async function load(release: Release): Promise<Released> {
@@ -38,22 +31,7 @@ async function load(release: Release): Promise<Released> {
     join(root, 'dist/src/base/errors.js'),
     `export * from '${new URL('../../src/base/errors.ts', import.meta.url).href}';\n`,
   );
-  const parts = ['node/node', 'coordinator/policy', 'ring/placement', 'ring/table'].map(
-    (name) => import(pathToFileURL(join(root, `dist/src/${name}.js`)).href) as Promise<Partial<Released>>,
-  );
-  const released = Object.assign({}, release, ...(await Promise.all(parts))) as Released;
-  if (release !== FIRST_RELEASE) return released;
-
-  // Hashes of tables never leave a node, and are made otherwise now; the simulation compares them.
-  Object.defineProperty(released.Table.prototype, 'hash', {
-    get(this: Table): number {
-      const { epoch, partitionCount, replicaCount, members } = this;
-      const indices = Array.from({ length: partitionCount }, (_, at) => [...this.replicaIndices(at)]);
-      const lists = Uint16Array.from(indices.flat());
-      return new Table({ epoch, partitionCount, replicaCount, members, lists }).hash;
-    },
-  });
-  return released;
+  return Object.assign({}, release, await import(pathToFileURL(join(root, 'dist/src/node/node.js')).href));
 }
 
 /** Nodes are of the release when they first start, and each is stopped once to be started as a present one. */
@@ -96,7 +74,7 @@ class Upgrade implements Guest {
 
   readonly nodes: NodeFactory = (options, ports) => {
     const released = this.#released;
-    const { n, nodes, r, w, strict, siblings } = this.#plan;
+    const { nodes } = this.#plan;
     const isReleased = this.#now() < this.#times[simMembers(nodes).findIndex(({ id }) => id === options.id)]!;
     this.#isReleased.set(options.id, isReleased);
     if (!isReleased) {
@@ -105,33 +83,10 @@ class Upgrade implements Guest {
       node.peerUp = (peer) => up(peer, this.#isReleased.get(peer) ? released.protocol : PROTOCOL_VERSION);
       return node;
     }
-    if (released.commit !== FIRST_RELEASE.commit) {
-      const node = new released.Node(options, ports);
-      const up = node.peerUp.bind(node);
-      node.peerUp = (peer) => up(peer, released.protocol);
-      return node;
-    }
-    const policy = { r, w, strict, ...(siblings === undefined ? {} : { conflicts: 'siblings' as const }) };
-    const given = {
-      ...options,
-      table: released.place(undefined, options.members, { partitionCount: 32, replicaCount: n }),
-      policies: new released.PolicyTable(policy, [], n),
-      // It knows no transactions.
-      updates: new Map([...options.updates].filter(([, update]) => typeof update === 'function')),
-    };
-    const node = new released.Node(given, ports);
+    const node = new released.Node(options, ports);
     const up = node.peerUp.bind(node);
     node.peerUp = (peer) => up(peer, released.protocol);
-    node.readCollection = (_key, _options, done) =>
-      done(new CodedError('unsupported', 'none', 'the release has no collections'), undefined);
-    // Simulated clients use the present dispatcher, which calls these too.
-    return Object.assign(node, {
-      eventClasses: 0,
-      onNotes: () => {},
-      tell: () => {},
-      writeNow: () => undefined,
-      takesPrograms: () => false,
-    });
+    return node;
   };
 }
 
@@ -166,6 +121,5 @@ async function upgradeSeeds(release: Release): Promise<void> {
   }
 }
 
-for (const release of RELEASES)
-  it(`simulated clusters of ${release.commit} are upgraded under faults, and keep what they promise`, () =>
-    upgradeSeeds(release));
+it(`simulated clusters of ${SECOND_RELEASE.version} are upgraded under faults, and keep what they promise`, () =>
+  upgradeSeeds(SECOND_RELEASE));

@@ -170,4 +170,4 @@ export type Outputs = [
 `;
 
 for (const release of RELEASES)
-  describe(`what users of ${release.commit} hold on to`, () => testSurface(release));
+  describe(`what users of ${release.version} hold on to`, () => testSurface(release));

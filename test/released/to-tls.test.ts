@@ -14,12 +14,12 @@ import { DURE } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 import { Load } from './load.ts';
 import { Nodes } from './nodes.ts';
-import { FIRST_RELEASE, installReleased } from './package.ts';
+import { installReleased, SECOND_RELEASE } from './package.ts';
 import { presentModules } from './programs.ts';
 
 const names = ['n1', 'n2', 'n3'];
 
-describe('from the release to TLS between nodes, one node at a time', () => {
+describe('from 0.2.0 in plain text to TLS between nodes, one node at a time', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-to-tls-'));
   const nodes = new Nodes(directory, names, {
     partitions: 16,
@@ -36,7 +36,7 @@ describe('from the release to TLS between nodes, one node at a time', () => {
   before(async () => {
     writeFileSync(peers.authorityFile, cert);
     writeFileSync(peers.authorityKeyFile, key);
-    const { command } = installReleased(FIRST_RELEASE, join(directory, 'program'));
+    const { command } = installReleased(SECOND_RELEASE, join(directory, 'program'));
     await nodes.choosePorts();
     for (const name of names) nodes.spawn(name, command);
     for (const name of names) await nodes.ready(name);

@@ -1,8 +1,8 @@
 /**
- * A cluster of each release, upgraded one node at a time to the present code while it is read and written. Releases are
- * mixed for as long as one likes, so at each step the cluster does all that the release could: strict and siblings,
- * policies, FLUSHALL, members that join. A node goes back to the release too, by the steps of `docs/operating/upgrading.md`. Nodes of
- * releases that have TLS between nodes use it.
+ * A cluster of the previous release, with TLS between its nodes, upgraded one node at a time to the present code while it is read
+ * and written. Releases are mixed for as long as one likes, so at each step the cluster does all that the release could: strict
+ * and siblings, policies, FLUSHALL, members that join. A node goes back to the release too, by the steps of
+ * `docs/operating/upgrading.md`.
  *
  * Clients and embedded nodes of the release are used with present nodes, and present clients with nodes of the release.
  */
@@ -20,7 +20,7 @@ import { useCollections, useStrings } from './commands.ts';
 import { runClientGuide, runEmbeddingGuide } from './guides.ts';
 import { Load } from './load.ts';
 import { Nodes } from './nodes.ts';
-import { FIRST_RELEASE, installReleased, RELEASES, type Release } from './package.ts';
+import { installReleased, type Release, SECOND_RELEASE } from './package.ts';
 import { type Modules, presentModules, releasedModules, useClient, useEmbedded } from './programs.ts';
 
 const founders = ['n1', 'n2', 'n3'];
@@ -38,10 +38,9 @@ function peerTls(directory: string): object {
 }
 
 function testUpgrade(release: Release): void {
-  const isFirst = release === FIRST_RELEASE;
   const directory = mkdtempSync(join(tmpdir(), 'dure-upgrade-'));
   const installed = installReleased(release, join(directory, 'program'));
-  const security = isFirst ? {} : peerTls(directory);
+  const security = peerTls(directory);
   const nodes = new Nodes(directory, [...founders, 'n4', 'app'], {
     ...security,
     partitions: 16,
@@ -83,7 +82,7 @@ function testUpgrade(release: Release): void {
 
   async function talk(round: string): Promise<void> {
     await useStrings(nodes, round);
-    if (!isFirst) await useCollections(nodes, round);
+    await useCollections(nodes, round);
   }
 
   it('begins with the release alone, and the present client is served by it', async () => {
@@ -94,43 +93,14 @@ function testUpgrade(release: Release): void {
   it('goes on with the first node', async () => {
     await replace('n1', DURE);
     await talk('b');
-    // Nodes of the first release would let them in with all rights.
-    if (isFirst)
-      assert.match(
-        await nodes.ask('n1', 'ACL', 'SETUSER', 'bob', 'on'),
-        /older release.*nothing was changed/,
-      );
   });
 
-  if (!isFirst)
-    it('goes back on the same data, and forth again', async () => {
-      await replace('n1', installed.command);
-      await talk('c');
-      await replace('n1', DURE);
-      assert.doesNotMatch(nodes.processes.get('n1')!.stdout, /disk-lost-rows|storage-set-aside|row-damaged/);
-    });
-
-  if (isFirst)
-    it('does not go back by accident, but does as the manual says; and forth again', async () => {
-      await nodes.stop('n1');
-      const { code, stderr } = await nodes.spawn('n1', installed.command, founders).finished(60_000);
-      assert.equal(code, 1, stderr);
-      assert.match(stderr, /a later release wrote it, and this one would misread it. Nothing was changed/);
-      nodes.spawn('n1', DURE, founders);
-      await nodes.ready('n1');
-      await settled();
-      await nodes.stop('n1');
-      for (const name of ['store', 'identity.json'])
-        rmSync(join(nodes.dataOf('n1'), name), { recursive: true });
-      nodes.spawn('n1', installed.command, founders);
-      await nodes.ready('n1');
-      await settled();
-      await talk('c');
-      await replace('n1', DURE);
-      const { stdout } = nodes.processes.get('n1')!;
-      assert.match(stdout, /storage-converted/);
-      assert.doesNotMatch(stdout, /disk-lost-rows|storage-set-aside|row-damaged/);
-    });
+  it('goes back on the same data, and forth again', async () => {
+    await replace('n1', installed.command);
+    await talk('c');
+    await replace('n1', DURE);
+    assert.doesNotMatch(nodes.processes.get('n1')!.stdout, /disk-lost-rows|storage-set-aside|row-damaged/);
+  });
 
   it('takes in a member while both are there, which the release could', async () => {
     nodes.spawn('n4', DURE, founders);
@@ -202,13 +172,10 @@ function testUpgrade(release: Release): void {
       assert.doesNotMatch(stdout + stderr, /frame-damaged|"event":"crashed"/);
   });
 
-  if (isFirst) return;
-
   it('runs the programs of its guides with the present package', async () => {
     await runClientGuide(release, directory, addresses());
     await runEmbeddingGuide(release, directory);
   });
 }
 
-for (const release of RELEASES)
-  describe(`an upgrade from ${release.commit}, one node at a time`, () => testUpgrade(release));
+describe(`an upgrade from ${SECOND_RELEASE.version}, one node at a time`, () => testUpgrade(SECOND_RELEASE));

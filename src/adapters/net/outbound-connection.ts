@@ -22,6 +22,7 @@ import { FrameSplitter } from '../../wire/frame-splitter.ts';
 import {
   decodeHandshake,
   encodeHandshake,
+  explainRefusal,
   HANDSHAKE_BYTES_MAX,
   type HandshakeIdentity,
   isVersionRefusal,
@@ -273,7 +274,7 @@ export class DialledConnection {
         this.#dial(this.#version - 1, this.#isPlain);
         return;
       }
-      this.#lose(`refused: ${answer.reason}`, true);
+      this.#lose(`refused: ${explainRefusal(peer, answer.reason)}`, true);
       return;
     }
     if (answer.kind !== 'welcome' || answer.nodeId !== peer) {

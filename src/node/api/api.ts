@@ -411,9 +411,9 @@ export interface NodeApi extends KeysApi {
    * Undefined when it is not of that kind, or anything is amiss: nothing was done, and `write` answers.
    */
   writeNow(key: ByteString, body: RowBody, options: RequestOptions): WriteProgress | undefined;
-  /** Whether programs can be carried out on the key: not while a node of an older release coordinates its slot. */
+  /** Always true: every supported peer protocol has transactions. */
   takesPrograms(key: ByteString): boolean;
-  /** Whether databases other than 0 can be used: not while there are nodes of an older release. */
+  /** Always true: every supported peer protocol has databases other than 0. */
   readonly takesDatabases: boolean;
   /**
    * Live keys of the whole cluster in pages of about `count`, from cursor 0 until it comes back 0.

@@ -31,7 +31,7 @@ export interface TrackingApi {
   keysMax: number;
   /**
    * Begins to tell a client. When `done` was called without an error, all nodes that are reached know that this one wants
-   * to hear of changes. `unsupported`: a node of an older release would not tell.
+   * to hear of changes.
    * @param prefixes of keys that it is told of whether it read them or not; those it has already stay
    */
   begin(

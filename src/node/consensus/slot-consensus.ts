@@ -45,7 +45,6 @@ import {
 } from '../../wire/record-messages.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
-import { knowsRecords } from '../peers/protocol-5.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, observeRow } from '../shared/context.ts';
 import { OwedStored } from '../shared/owed-stored.ts';
@@ -106,13 +105,7 @@ export class StrictSlots implements FamilyHandler {
    */
   isLed(policy: Policy, slot: number): boolean {
     if (!isSerial(policy, this.#context.n)) return false;
-    if (this.#context.topology.members.length === 1 && !this.#records.keepsRows(slot)) return false;
-    return this.#areRecordsKnown(slot);
-  }
-
-  /** Whether all owners of a slot speak a protocol that has redo records. */
-  #areRecordsKnown(slot: number): boolean {
-    return this.#context.plans.of(slot).targets.every((id) => knowsRecords(this.#context, id));
+    return this.#context.topology.members.length !== 1 || this.#records.keepsRows(slot);
   }
 
   // What rounds ask for.
@@ -219,8 +212,7 @@ export class StrictSlots implements FamilyHandler {
    * record that came.
    */
   takeOver(partition: number, peer: NodeId, done: (error: CodedError | undefined) => void): void {
-    if (!knowsRecords(this.#context, peer)) done(undefined);
-    else new FetchFlight(this.#context, this.#records, partition, peer, done).start();
+    new FetchFlight(this.#context, this.#records, partition, peer, done).start();
   }
 
   // As an owner.
@@ -451,11 +443,6 @@ export class StrictSlots implements FamilyHandler {
       if (!this.#context.plans.of(slot).selfIsTarget) {
         // It came late, or the slot went to others while this node was down: its owners do not tell it anything.
         this.#records.forget(slot);
-        continue;
-      }
-      if (!this.#areRecordsKnown(slot)) {
-        // It was begun before this node had heard an owner of the release before. By the rules of that one, rows spread as they are.
-        this.#records.clear(slot, this.#records.record(slot)!);
         continue;
       }
       // The others soon.

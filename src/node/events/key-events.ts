@@ -154,7 +154,7 @@ export class KeyEvents {
     };
     // A sibling is written without a look at the others.
     const isSibling = options.context !== undefined || isSiblingsPolicy(policies.of(key, options.policy));
-    if (isSibling || !this.#looksAt(key)) requests.writes.write(key, body, options, false, written);
+    if (isSibling || !this.#looksFirst) requests.writes.write(key, body, options, false, written);
     else {
       const args = [body.value, bytesOf(String(body.expireAt)), bytesOf(String(body.kind))];
       this.#look(key, '', args, options, (error, _, progress) => written(error, progress));
@@ -178,12 +178,12 @@ export class KeyEvents {
       done(error, reply, progress);
     };
     const isPlain = typeof own.updates.get(operation) === 'function';
-    if (isPlain && this.#looksAt(key)) this.#look(key, operation, args, options, updated);
+    if (isPlain && this.#looksFirst) this.#look(key, operation, args, options, updated);
     else requests.updates.update(key, operation, args, options, false, updated);
   }
 
-  #looksAt(key: ByteString): boolean {
-    return (this.classes & EVENTS_NEW) !== 0 && this.#parts.requests.updates.takesPrograms(key);
+  get #looksFirst(): boolean {
+    return (this.classes & EVENTS_NEW) !== 0;
   }
 
   #look(

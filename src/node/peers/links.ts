@@ -26,7 +26,6 @@ import { writeFlushedUpTo, writePingHead, writePongHead } from '../../wire/messa
 import type { Member, NodeLimits } from '../api/options.ts';
 import { ClockMajority } from './clock-majority.ts';
 import { Link, NO_NUMBER } from './link.ts';
-import { knowsDatabases } from './protocol-5.ts';
 
 export type { Link } from './link.ts';
 
@@ -354,7 +353,7 @@ export class Links implements Liveness, MembershipActions {
     const at = writePingHead(writer, this.#pingSequence, this.#wall, least);
     this.#writeGossip(writer, link);
     writer.blobEnd(at);
-    this.writeFlushes(writer, link);
+    this.writeFlushes(writer);
   }
 
   /** The timestamp offset rose: tells all members. */
@@ -369,8 +368,7 @@ export class Links implements Liveness, MembershipActions {
   }
 
   /** Tells a peer of databases that were emptied further than all were. */
-  writeFlushes(writer: ByteWriter, link: Link): void {
-    if (!knowsDatabases(link)) return;
+  writeFlushes(writer: ByteWriter): void {
     for (const { database, stamp } of this.#flushes.above) writeFlushedUpTo(writer, 0, stamp, database);
   }
 

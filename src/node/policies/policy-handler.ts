@@ -53,7 +53,6 @@ import {
 import type { PolicyDone, VersionsChange } from '../api/api.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
-import { areUpgraded, policiesToldTo } from '../peers/protocol-5.ts';
 import type { Policies } from '../requests/policies.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { timestampNow } from '../shared/context.ts';
@@ -289,9 +288,6 @@ export class PolicyHandler implements FamilyHandler {
   }
 
   #refusalOfNotes(notes: ReadonlyMap<ByteString, Uint8Array | undefined>): CodedError | undefined {
-    // Who knows databases reads notes.
-    if (!areUpgraded(this.#context))
-      return refuse('unsupported', 'some nodes are of an older release: upgrade them');
     const all = new Map([...this.#laid.notes(), ...notes]);
     let bytes = 0;
     for (const note of all.values()) bytes += note?.length ?? 0;
@@ -413,7 +409,7 @@ export class PolicyHandler implements FamilyHandler {
       this.#answered(id, link.member.id, false);
     } else if (type === POLICY_DIGEST) {
       const digest = readPolicyDigest(reader);
-      if (this.#isStarted && !policiesToldTo(link, this.#document).hasDigest(digest)) this.#show(link, true);
+      if (this.#isStarted && !this.#document.hasDigest(digest)) this.#show(link, true);
     } else if (type === POLICY_RULES) this.#rulesFrom(link, reader);
     else throw new CodedError('protocol', 'none', `policy message of unknown type ${type}`);
   }
@@ -456,7 +452,7 @@ export class PolicyHandler implements FamilyHandler {
     const believed = this.#believed(link, rules);
     // What waits for a disk that hangs is not laid on top of itself every few seconds.
     if (this.#laid.with(believed) !== this.#laid) this.#store(believed, () => {});
-    if (isLast && wanted && !policiesToldTo(link, this.#laid).hasDigest(digest)) this.#show(link, false);
+    if (isLast && wanted && !this.#laid.hasDigest(digest)) this.#show(link, false);
   }
 
   /** Those whose time lies not further ahead of our clock than we believe anyone: one bad clock must not win for years. */
@@ -473,9 +469,8 @@ export class PolicyHandler implements FamilyHandler {
 
   /** Sends all rules that hang here. @param wanted asks for theirs */
   #show(link: Link, wanted: boolean): void {
-    const told = policiesToldTo(link, this.#laid);
-    const { digest } = told;
-    const rules = told.rules();
+    const { digest } = this.#laid;
+    const rules = this.#laid.rules();
     for (let at = 0; at === 0 || at < rules.length; at += POLICY_PAGE_RULES) {
       const writer = this.#context.links.writer(link);
       if (writer === undefined) return;
@@ -486,7 +481,7 @@ export class PolicyHandler implements FamilyHandler {
 
   #compareWith(link: Link): void {
     const writer = this.#context.links.writer(link);
-    if (writer !== undefined) writePolicyDigest(writer, policiesToldTo(link, this.#document).digest);
+    if (writer !== undefined) writePolicyDigest(writer, this.#document.digest);
   }
 
   tick(now: number): void {

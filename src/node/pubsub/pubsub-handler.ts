@@ -48,7 +48,6 @@ import {
 } from '../api/pubsub.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link, Links } from '../peers/links.ts';
-import { knowsPubSub } from '../peers/protocol-5.ts';
 import { DeliveryQueue } from './delivery-queue.ts';
 import { Interest, type PeerInterest } from './interest.ts';
 import { Subscriptions } from './subscriptions.ts';
@@ -264,7 +263,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     this.#news.clear();
     for (const name of news) {
       for (const link of this.nodesWanting(name)) {
-        const writer = this.#writer(link);
+        const writer = this.#context.links.writer(link);
         if (writer !== undefined) writePublish(writer, 0, TOPIC_NODES, name, BYTES_EMPTY);
       }
       this.#own.deliver(TOPIC_NODES, name, BYTES_EMPTY);
@@ -272,10 +271,6 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   }
 
   // What this node asks others.
-
-  #writer(link: Link): ByteWriter | undefined {
-    return knowsPubSub(link) ? this.#context.links.writer(link) : undefined;
-  }
 
   /** Asks nodes for a number, and gives the sum of what came; nobody waits for one that is lost. */
   #ask(
@@ -288,7 +283,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     const id = this.#flightId;
     const waiting = new Set<Link>();
     for (const { link } of peers) {
-      const writer = this.#writer(link);
+      const writer = this.#context.links.writer(link);
       if (writer === undefined) continue;
       write(writer, id);
       // One that fell silent may get it yet.
@@ -337,7 +332,9 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       this.#changed[kind]!.clear();
     }
     for (const peer of this.#interest.peers) {
-      const writer = this.#writer(peer.link);
+      // A member that was never reached gets all subscriptions when it connects.
+      if (peer.link.version === 0) continue;
+      const writer = this.#context.links.writer(peer.link);
       if (writer === undefined) continue;
       peer.toldAt = this.#context.now();
       writeInterest(writer, this.#change, false, changes);
@@ -345,7 +342,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   }
 
   #tellAll(peer: PeerInterest): void {
-    const writer = this.#writer(peer.link);
+    const writer = this.#context.links.writer(peer.link);
     if (writer === undefined) return;
     peer.toldAt = this.#context.now();
     writeInterest(writer, this.#change, true, this.#all());
@@ -359,7 +356,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   #confirmed(): number {
     let least = Infinity;
     for (const { link, confirmed } of this.#interest.peers) {
-      if (link.live && knowsPubSub(link)) least = Math.min(least, confirmed);
+      if (link.live) least = Math.min(least, confirmed);
     }
     return least;
   }
@@ -387,7 +384,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       }
       const { generation } = link;
       const answer = (receivers: number): void => {
-        const writer = link.generation === generation ? this.#writer(link) : undefined;
+        const writer = link.generation === generation ? this.#context.links.writer(link) : undefined;
         if (writer !== undefined) writeReceived(writer, id, receivers);
       };
       if (!this.#queue.take(kind, channel, payload, answer)) answer(0);
@@ -400,7 +397,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       this.#beginExpected();
     } else if (type === PUBSUB_COUNT) {
       const count = this.#own.count(readTopicKind(reader), reader.text());
-      const writer = this.#writer(link);
+      const writer = this.#context.links.writer(link);
       if (writer !== undefined) writeReceived(writer, id, count);
     } else throw new CodedError('protocol', 'none', `pubsub message of unknown type ${type}`);
   }
@@ -416,7 +413,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       },
     );
     this.onInterest?.();
-    const writer = this.#writer(link);
+    const writer = this.#context.links.writer(link);
     if (writer !== undefined) writeKnown(writer, id);
   }
 

@@ -189,7 +189,7 @@ export class DiskLossDetector implements FamilyHandler {
     if (type === DISK_RECORD_ASK) {
       const writer = links.writer(link);
       if (writer === undefined) return;
-      links.writeFlushes(writer, link);
+      links.writeFlushes(writer);
       writeDiskRecordTell(writer, id, replica.flushes.least, peerRecords.told(peer));
     } else if (type === DISK_RECORD_TELL) {
       const { flushedUpTo, record } = readDiskRecordTell(reader);

@@ -38,7 +38,6 @@ import { OVERTAKEN } from '../../wire/record-messages.ts';
 import type { RequestOptions, UpdateReply, WriteProgress } from '../api/api.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
-import { knowsRecords } from '../peers/protocol-5.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, losesToFuture, observeRow, observeStamp } from '../shared/context.ts';
 import { OwedStored } from '../shared/owed-stored.ts';
@@ -287,7 +286,7 @@ export class PeerHandler implements MessageHandler<Link> {
     }
     if (isTooFarAhead(this.#context, stamp)) this.#refuse(link, id, 'clock-offset');
     else {
-      const isOvertaken = id !== 0 && openFlushes.isOvertaken(stamp) && knowsRecords(this.#context, peer);
+      const isOvertaken = id !== 0 && openFlushes.isOvertaken(stamp);
       const writer = isOvertaken ? links.writer(link) : undefined;
       if (writer !== undefined) writeFamilyHead(writer, OVERTAKEN, id);
       this.#flushUpTo(stamp, database, id === 0 ? undefined : new OwedStored(this.#context, link, id));
@@ -396,7 +395,7 @@ export class PeerHandler implements MessageHandler<Link> {
       if (error !== undefined) writeError(writer, error);
       else if (row !== undefined) writer.blob(row);
       else if (status === STATUS_REPLY) writeReply(writer, reply ?? null);
-      // For WAIT; a node of protocol 5 does not read so far.
+      // For WAIT.
       if (error === undefined && progress !== undefined) writer.u8(progress.acknowledgements);
       writer.blobEnd(at);
     };

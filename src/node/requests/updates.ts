@@ -16,7 +16,6 @@ import { rowKeyUserKey } from '../../rows/key.ts';
 import { FORWARD_UPDATE } from '../../wire/messages.ts';
 import type { Program, RequestOptions, UpdateDone, UpdateFunction, UpdateReply } from '../api/api.ts';
 import type { StrictSlots } from '../consensus/slot-consensus.ts';
-import { knowsPrograms, programUnknown } from '../peers/protocol-5.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { deadlineError } from '../shared/context.ts';
 import { ServedByOther } from '../shared/served-by-other.ts';
@@ -101,8 +100,6 @@ export class Updates {
       this.#updateHere(update);
     } else if (forwarded) {
       done(notAReplica('fail'), null, undefined);
-    } else if (typeof known !== 'function' && !knowsPrograms(context, plan.primary)) {
-      done(programUnknown(plan.primary!), null, undefined);
     } else {
       // Without any replica the first stand-in is where updates of the slot meet.
       const targets = alone
@@ -123,11 +120,6 @@ export class Updates {
       writeUpdateCall(writer, update, context.scripts, isWhole);
     const request = { kind: FORWARD_UPDATE, key, policy, targets, repeatable: false, body };
     new ForwardFlight(context, request, deadline, done).start();
-  }
-
-  /** See `NodeApi.takesPrograms`. */
-  takesPrograms(key: ByteString): boolean {
-    return knowsPrograms(this.#context, this.#context.plans.of(slotOf(key)).primary);
   }
 
   /**

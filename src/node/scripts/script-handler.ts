@@ -22,7 +22,6 @@ import type { NodeLimits } from '../api/options.ts';
 import type { ScriptsApi } from '../api/scripts.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link, Links } from '../peers/links.ts';
-import { knowsScripts } from '../peers/protocol-5.ts';
 import type { ScriptBook } from '../shared/script-registry.ts';
 
 const noSource = new Uint8Array(0);
@@ -92,7 +91,7 @@ export class ScriptHandler implements FamilyHandler, ScriptsApi {
   #tell(write: (link: Link, writer: NonNullable<ReturnType<Links['writer']>>) => void): void {
     const { links } = this.#context;
     for (const link of links.all()) {
-      const writer = link.live && knowsScripts(link) ? links.writer(link) : undefined;
+      const writer = link.live ? links.writer(link) : undefined;
       if (writer !== undefined) write(link, writer);
     }
   }

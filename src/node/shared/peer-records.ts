@@ -8,7 +8,7 @@
  * member that acknowledged something before it ever said where it stands has a record without an actor.
  *
  * A member that starts lets us know of its disk only after it heard what we remember (`recovery/peer-answers.ts`), so
- * that is always of an earlier start. The first release acknowledges rows before that: therefore a member is told what
+ * that is always of an earlier start. However late or often it asks, a member is told what
  * was known when its first frame came.
  *
  * Records that changed are stored at the detector's next tick, since a process that ends forgets the rest; at once when they are new or more

@@ -29,7 +29,6 @@ import { type Subscriber, TOPIC_NODES } from '../api/pubsub.ts';
 import type { CachingClient, TrackingApi, TrackingFigures } from '../api/tracking.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link, Links } from '../peers/links.ts';
-import { areUpgraded, knowsTracking } from '../peers/protocol-5.ts';
 import type { PubSubHandler } from '../pubsub/pubsub-handler.ts';
 import { type Holder, TrackedKeys } from './tracked-keys.ts';
 
@@ -79,8 +78,6 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   readonly #prefixes: Map<ByteString, Set<Holder>> = new Map();
   /** The nodes that hear of every change, by the pipe in which they do. */
   #told: ReadonlyMap<Link, number> = new Map();
-  /** There is a node that tells nothing: its release is older. */
-  #hasMute = false;
   #flushes = 0;
   #readiness = 0;
   #readinessAt = 0;
@@ -112,11 +109,6 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     prefixes: readonly ByteString[],
     done: (error: CodedError | undefined) => void,
   ): void {
-    if (this.#hasMute) {
-      const message = 'client tracking works when all nodes are upgraded; upgrade the others';
-      done(new CodedError('unsupported', 'none', message));
-      return;
-    }
     const known = this.#clients.get(client);
     const holder = known ?? new CachingHolder(client);
     this.#clients.set(client, holder);
@@ -156,9 +148,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
 
   track(client: CachingClient, key: ByteString): void {
     const holder = this.#clients.get(client);
-    if (holder === undefined) return;
-    if (this.#hasMute) this.#tell(holder, key);
-    else if (holder.prefixes.size === 0) this.#remember(key, holder);
+    if (holder?.prefixes.size === 0) this.#remember(key, holder);
   }
 
   #remember(key: ByteString, holder: Holder): void {
@@ -259,7 +249,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   #look(): void {
     const told = new Map<Link, number>();
     for (const link of this.#pubsub.nodesWanting(topic)) {
-      if (!link.up || !knowsTracking(link)) continue;
+      if (!link.up) continue;
       told.set(link, link.generation);
       if (this.#told.get(link) === link.generation) continue;
       const writer = this.#context.links.writer(link);
@@ -267,7 +257,6 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     }
     this.#told = told;
     this.isWanted = told.size > 0 || this.#clients.size > 0;
-    this.#hasMute = !areUpgraded(this.#context);
   }
 
   message(_link: Link, type: number, _id: number, reader: ByteReader): void {

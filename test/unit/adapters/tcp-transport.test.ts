@@ -46,8 +46,8 @@ function start(transport: TcpTransport, handler: RecordingHandler): Promise<void
 const closed = (transport: TcpTransport): Promise<void> =>
   new Promise((resolve) => transport.close(() => resolve()));
 
-/** What a node of an older version says to one of version 5; these words are how it is known. */
-const wordsOfOlder = 'wrong protocol version: "b" speaks 7, "a" speaks 5; run the same release on both';
+/** What a node of an older version says to one of version 7; these words are how it is known. */
+const wordsOfOlder = 'wrong protocol version: "b" speaks 7, "a" speaks 6; run the same release on both';
 
 /** A port that was free a moment ago. */
 async function freePort(): Promise<number> {
@@ -296,17 +296,31 @@ describe('TcpTransport', () => {
 
   it('speaks the version before with a peer that knows no other, both ways', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
-    const a = await endpoint('a', { members, protocolVersion: 5 });
+    const a = await endpoint('a', { members, protocolVersion: 6 });
     const b = await endpoint('b', { members });
     await until(() => a.handler.count('up b') === 1 && b.handler.count('up a') === 1, 'both are up');
-    assert.deepEqual([a.handler.versions, b.handler.versions], [[5], [5]]);
+    assert.deepEqual([a.handler.versions, b.handler.versions], [[6], [6]]);
     assert.equal(b.log.lines.filter((line) => line.level !== 'debug').length, 0);
     assert.equal(a.log.find('peer-refused')?.reason, wordsOfOlder);
     await closed(a.transport);
     await until(() => b.handler.count('down a') === 1, 'b hears that a is gone');
     const later = await endpoint('a', { members });
     await until(() => later.handler.count('up b') === 1 && b.handler.count('up a') === 2, 'up again');
-    assert.deepEqual([later.handler.versions, b.handler.versions], [[7], [5, 7]]);
+    assert.deepEqual([later.handler.versions, b.handler.versions], [[7], [6, 7]]);
+  });
+
+  it('refuses a peer of protocol 5 in both directions, and logs the upgrade path', async () => {
+    const members = [member('a', await freePort()), member('b', await freePort())];
+    const a = await endpoint('a', { members, protocolVersion: 5, protocolVersionLeast: 4 });
+    const b = await endpoint('b', { members });
+    const warnings = () =>
+      b.log.lines.filter(({ event, level }) => event === 'peer-refused' && level === 'warn');
+    await until(() => warnings().length === 2, 'b refuses a, and is refused by it');
+    await until(() => a.log.lines.filter(({ event }) => event === 'peer-older').length > 1, 'a tries again');
+    assert.equal(warnings().length, 2);
+    for (const { fields } of warnings())
+      assert.match(String(fields.reason), /"a" runs release 0\.1\.0.*to 0\.2\.0 first, or stop all nodes/);
+    assert.deepEqual([a.handler.versions, b.handler.versions], [[], []]);
   });
 
   it('refuses a stranger with the members it knows, and tells the same once', async () => {

@@ -55,22 +55,6 @@ describe('an update', () => {
       { durability: 'always' },
     ));
 
-  it('asks a quorum first while a member speaks protocol 5', () => {
-    const cluster = new PumpedCluster({ durability: 'interval' });
-    cluster.versions.set('n3', 5);
-    cluster.kill('n3');
-    cluster.restart('n3');
-    cluster.advance(3000, 100);
-    cluster.trace = [];
-    const key = cluster.keyOf('n1', 'n2');
-    const call = cluster.update('n1', key, 'incr');
-    cluster.pump();
-    assert.equal(call.reply, 1);
-    assert.ok(cluster.trace.includes('n1>n2 read'), `${cluster.trace}`);
-    // n3 is no node of that release, and acknowledges nothing in its protocol: there is no rest to wait for.
-    assert.ok(!cluster.trace.includes('n1>n2 family'));
-  });
-
   for (const bug of [undefined, 'guard-ignored']) {
     it(`sees a write that its coordinator has not heard of${bug === undefined ? '' : `: ${bug}`}`, async () => {
       const cluster = new PumpedCluster({ durability: 'interval', ...(await nodesWith(bug)) });

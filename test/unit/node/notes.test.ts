@@ -96,27 +96,6 @@ describe('notes for all nodes', () => {
     cluster.finish();
   });
 
-  test('are not sent to a node of the release, which could not read them', () => {
-    const cluster = new PumpedCluster();
-    set(cluster, 'n1', { secret: '1' });
-    cluster.node('n1').setPolicy('shown', fast, () => {});
-    cluster.pump();
-    cluster.kill('n3');
-    cluster.versions.set('n3', 5);
-    const told = { secret: 0, shown: 0 };
-    cluster.watch = (_from, to, frame) => {
-      if (to !== 'n3') return;
-      for (const word of ['secret', 'shown'] as const) if (byteString(frame).includes(word)) told[word]++;
-    };
-    // As it would be with a disk of its own.
-    cluster.seat('n3').storage.entries.clear();
-    cluster.restart('n3');
-    cluster.advance(10_000, 100);
-    assert.deepEqual([told.secret, told.shown > 0], [0, true]);
-    assert.ok(told.shown < 5, `${told.shown} times`);
-    cluster.finish();
-  });
-
   test('can be written anew and dropped where there are as many as there may be', () => {
     const cluster = new PumpedCluster();
     const all = Object.fromEntries(Array.from({ length: 1000 }, (_, at) => [`a${at}`, '1']));

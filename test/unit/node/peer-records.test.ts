@@ -106,7 +106,6 @@ describe('what a member that asks is told', () => {
     const memory = new PeerRecords(['a']);
     memory.marked('a', past);
     memory.met('a');
-    // As nodes of the first release do before they heard the answer.
     memory.acknowledged('a', time + 20, 0);
     memory.acknowledged('a', time + 10, 0);
     assert.deepEqual([memory.told('a'), memory.told('a')], [past, past]);

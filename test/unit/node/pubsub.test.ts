@@ -241,28 +241,6 @@ describe('publish and subscribe', () => {
     assert.deepEqual([ear.heard, late.heard], [['news=x', 'news=y'], ['news=y']]);
   });
 
-  it('says nothing to nodes of the released protocol, which have no subscribers', () => {
-    const cluster = new PumpedCluster();
-    cluster.kill('n3');
-    cluster.versions.set('n3', 5);
-    cluster.restart('n3');
-    const seen: number[] = [];
-    cluster.watch = (from, to, frame) => {
-      // The type of the first message; families of later protocols begin at 90.
-      if (to === 'n3' || from === 'n3') seen.push(frame[23]!);
-    };
-    const ear = subscribe(cluster, 'n1', 'news');
-    assert.equal(publish(cluster, 'n2', 'news', 'x'), 1);
-    cluster.advance(1500);
-    assert.deepEqual(ear.heard, ['news=x']);
-    assert.deepEqual(
-      seen.filter((type) => type >= 90),
-      [],
-    );
-    assert.ok(seen.length > 0);
-    cluster.finish();
-  });
-
   it('tells who waits for a key that it changed, once, from the node where its updates meet', () => {
     const cluster = new PumpedCluster();
     const ear = new Ear();

@@ -275,35 +275,6 @@ describe('a strict write', () => {
     cluster.finish();
   });
 
-  for (const bug of [undefined, 'record-left-to-protocol-5']) {
-    it(`that waits in a record when an owner of protocol 5 comes ${bug === undefined ? 'is merged' : `is not with the planted bug ${bug}`}`, async () => {
-      const { nodeClass = Node } = await nodesWith(bug);
-      const cluster = new PumpedCluster({ policy: strict, nodeClass });
-      const key = cluster.keyOf('n1', 'n2', 'n3');
-      // The upgrade has reached n1 and n2, which have not met n3 since.
-      for (const id of cluster.ids) cluster.kill(id);
-      cluster.restart('n1');
-      cluster.restart('n2');
-      cluster.advance(3000, 100);
-      cluster.mustWrite('n1', key, 'old');
-      cluster.advance(1000, 50);
-      const write = cluster.write('n1', key, 'new');
-      cluster.hold('n2', 'n1');
-      cluster.pump();
-      cluster.kill('n1');
-      cluster.abandon(write as never);
-      cluster.releaseAll();
-      cluster.versions.set('n3', 5);
-      cluster.restart('n3');
-      cluster.advance(5000, 100);
-      assert.equal(textOf(cluster.stored('n2', key)), bug === undefined ? 'new' : 'old');
-      const read = cluster.read('n2', key);
-      cluster.advance(200, 20);
-      assert.equal(read.error?.code ?? textOf(read.value), bug === undefined ? 'new' : 'quorum-unreachable');
-      cluster.finish();
-    });
-  }
-
   it('is carried by the next records alone, however long its slot is busy', () => {
     const cluster = new PumpedCluster({ policy: strict });
     const tag = `{${cluster.keyOf('n1', 'n2', 'n3')}}`;

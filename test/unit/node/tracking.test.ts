@@ -166,25 +166,6 @@ describe('tracking', () => {
     assert.deepEqual({ keys, items, clients }, { keys: 10, items: 10, clients: 1 });
     cluster.finish();
   });
-
-  it('refuses, and forgets at once, while a node of the released protocol is there', () => {
-    const cluster = new PumpedCluster();
-    const cache = cacheAt(cluster, 'n1');
-    keep(cluster, cache, 'k', undefined);
-    cluster.kill('n3');
-    cluster.versions.set('n3', 5);
-    cluster.restart('n3');
-    assert.equal(cache.kept.size, 0);
-    cache.get('k');
-    cluster.pump();
-    assert.equal(cache.kept.size, 0);
-    let code: string | undefined;
-    cluster.node('n1').tracking.begin({ invalidate: () => {} }, [], (error) => {
-      code = error?.code;
-    });
-    assert.equal(code, 'unsupported');
-    cluster.finish();
-  });
 });
 
 const keys = Array.from({ length: 12 }, (_, at) => `key${at}`);

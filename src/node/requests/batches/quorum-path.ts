@@ -7,7 +7,6 @@ import { type Policy, quorumOf } from '../../../coordinator/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Collection } from '../../../rows/collection.ts';
 import { BODY_TOMBSTONE, encodeRow, type Row, rowStamp, STAMP_NONE, type Stamp } from '../../../rows/row.ts';
-import { knowGuards } from '../../peers/protocol-5.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import type { ChangedRows } from '../../shared/sibling-composer.ts';
 import { ReadFlight } from '../quorum/quorum-read.ts';
@@ -118,7 +117,7 @@ export class QuorumPath implements RoundPath {
     const needed = quorumOf(r, plan.replicas.length);
     if (strict || needed > 2 || !plan.selfIsReplica) return false;
     if (!context.readiness.isWhole && !context.readiness.mayAnswer(this.#slot, false)) return false;
-    return needed === 1 || (!this.#asksFirst && plan.remotesLive.length > 0 && knowGuards(context, plan));
+    return needed === 1 || (!this.#asksFirst && plan.remotesLive.length > 0);
   }
 
   confirm(_finishes: boolean, done: (failure: CodedError | 'again' | undefined) => void): void {

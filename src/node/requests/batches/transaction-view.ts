@@ -29,7 +29,6 @@ import {
 } from '../../../rows/row.ts';
 import { type RowVersions, versionsOfBody, versionsOfRow } from '../../../rows/siblings.ts';
 import { type KeysView, KeyUnknown, type Versions, type WriteProgress } from '../../api/api.ts';
-import { areUpgraded, collectionsUnknown } from '../../peers/protocol-5.ts';
 import { newestOf, type Pending } from '../../shared/collections.ts';
 import { isTooFarAhead, type NodeContext } from '../../shared/context.ts';
 import { pairError } from '../size-limit.ts';
@@ -366,15 +365,8 @@ export class ProgramView implements KeysView {
     this.#opened?.delete(state);
   }
 
-  /**
-   * The program ended well: the next ones see what it wrote.
-   * @throws CodedError `unsupported`
-   */
+  /** The program ended well: the next ones see what it wrote. */
   commit(): void {
-    for (const opened of (this.#opened ?? noneOpened).values()) {
-      if (isChanged(opened) && opened.collection.isCollection && !areUpgraded(this.#context))
-        throw collectionsUnknown();
-    }
     if (this.deletedUnseen !== undefined)
       for (const state of this.deletedUnseen) state.isDeletedUnseen = true;
     this.hasWritten = this.#written !== undefined;

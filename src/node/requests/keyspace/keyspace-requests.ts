@@ -6,7 +6,6 @@
 import { CodedError } from '../../../base/errors.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import type { CountDone, FlushDone, RequestOptions, ScanDone } from '../../api/api.ts';
-import { areUpgraded, databasesUnknown } from '../../peers/protocol-5.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import type { Admission } from '../admission.ts';
 import { flushWOf, type Policies } from '../policies.ts';
@@ -30,11 +29,6 @@ export class WideRequests {
     this.#policies = policies;
     this.#admission = admission;
     this.#scans = scans;
-  }
-
-  /** See `NodeApi.takesDatabases`. */
-  get takesDatabases(): boolean {
-    return areUpgraded(this.#context);
   }
 
   /** See `NodeApi.scan`. It looks at all keys of a slot, which may be a whole database. */
@@ -74,8 +68,7 @@ export class WideRequests {
 
   /** See `NodeApi.flush`. */
   flush(options: RequestOptions, done: FlushDone, database?: number): void {
-    const isKnown = this.takesDatabases;
-    const refusal = this.#refusal() ?? (isKnown || !database ? undefined : databasesUnknown());
+    const refusal = this.#refusal();
     if (refusal !== undefined) {
       done(new CodedError(refusal.code, 'fail', refusal.message));
       return;
@@ -84,8 +77,7 @@ export class WideRequests {
     const { policy } = options;
     const [most, least] =
       policy === undefined ? [flushW, flushWLeast] : [flushWOf(policy, this.#context.n), policy.w];
-    const only = isKnown ? database : undefined;
-    new FlushFlight(this.#context, only, most, least, this.#deadline(options), done).start();
+    new FlushFlight(this.#context, database, most, least, this.#deadline(options), done).start();
   }
 
   #deadline(options: RequestOptions): number {

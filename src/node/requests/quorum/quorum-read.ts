@@ -30,7 +30,6 @@ import { compareStamps, type Row, rowStamp, STAMP_NONE, type Stamp } from '../..
 import { isMade } from '../../../rows/siblings.ts';
 import { writeFlushedUpTo, writeHand, writeRead, writeWrite } from '../../../wire/messages.ts';
 import type { Link } from '../../peers/links.ts';
-import { databaseToldTo } from '../../peers/protocol-5.ts';
 import {
   deadlineError,
   isTooFarAhead,
@@ -563,7 +562,7 @@ export function handWinner(
   assert(row !== undefined || !isMade(stamp), 'what is handed on without a row is a flush');
   const writer = context.links.writerTo(peer);
   if (writer === undefined) return false;
-  if (row === undefined) writeFlushedUpTo(writer, id, stamp, databaseToldTo(context, peer, rowKey));
+  if (row === undefined) writeFlushedUpTo(writer, id, stamp, databaseOf(rowKey, 2));
   else if (horizon === 0) writeWrite(writer, id, rowKey, row);
   else writeHand(writer, id, rowKey, row, horizon);
   return true;

@@ -39,7 +39,6 @@ import { writeOver } from '../../../wire/guard-messages.ts';
 import { writeHint } from '../../../wire/hint-messages.ts';
 import { writeWrite } from '../../../wire/messages.ts';
 import type { WriteDone, WriteProgress } from '../../api/api.ts';
-import { knowsPrograms } from '../../peers/protocol-5.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import {
   clockDoubtedError,
@@ -258,8 +257,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     const writer = links.isLive(peer) ? links.writerTo(peer) : undefined;
     if (writer !== undefined) {
       this.#tracker.sent(peer);
-      if (this.#over === undefined || !knowsPrograms(this.#context, peer))
-        writeWrite(writer, this.id, this.#rowKey, row);
+      if (this.#over === undefined) writeWrite(writer, this.id, this.#rowKey, row);
       else writeOver(writer, this.id, this.#rowKey, row, this.#over);
       return;
     }

@@ -8,7 +8,6 @@ import { covers, withHorizon } from '../../../causality/version-set.ts';
 import type { Prune } from '../../../rows/collection.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import { type RowVersions, versionsOfRow } from '../../../rows/siblings.ts';
-import { areUpgraded } from '../../peers/protocol-5.ts';
 import type { NodeContext } from '../../shared/context.ts';
 
 /** Shorter vectors are left as they are: those of a cluster whose members stay. */
@@ -28,7 +27,7 @@ function horizonFor(context: NodeContext, rowKey: RowKey, { vector }: RowVersion
   const slot = rowKeySlot(rowKey);
   const partition = replica.horizons.partitionOf(slot);
   if (!plans.of(slot).selfIsReplica || !readiness.isWholeIn(partition)) return 0;
-  if (!identity.isContinued || replica.mayHaveForgotten || !areUpgraded(context)) return 0;
+  if (!identity.isContinued || replica.mayHaveForgotten) return 0;
   const horizon = replica.horizons.horizonOf(partition);
   if (!vector.some(({ time }) => time > horizon)) return 0;
   try {
