@@ -1,19 +1,19 @@
 /**
- * How often and how soon the client tries again.
+ * Retry budget and backoff.
  *
- * Repetitions come out of a token bucket: each call adds a small share of a token, each repetition takes a whole one,
- * and the bucket holds so many. In quiet times it is full and a node that dies costs a burst of repetitions at once;
- * when all calls fail, repetitions are a share of the calls and no storm. The wait before a repetition is drawn evenly
- * from 0 to a limit that doubles ("full jitter", Brooker 2015), so that clients that failed together do not come back
- * together.
+ * Retries draw from a bounded token bucket: each call deposits a fraction of a token, and each retry
+ * withdraws a whole one. The bucket is normally full, so the burst of retries after a node failure is
+ * allowed. When all calls fail, retries are limited to a fraction of the calls, which prevents a retry storm.
+ * The delay before a retry is exponential backoff with full jitter (Brooker 2015), so clients that failed
+ * together do not retry together.
  */
 
 export interface RetryBudgetOptions {
-  /** Repetitions as a share of calls, in the long run. 0 to 1; default 0.1. */
+  /** Long-run ratio of retries to calls, from 0 to 1. Default 0.1. */
   readonly share?: number;
-  /** Repetitions that may be made in a burst; 0: none at all. Default 1000. */
+  /** Maximum burst of retries (the size of the token bucket). 0 disables retries. Default 1000. */
   readonly reserve?: number;
-  /** Times that one call is sent at most, the first included. Default 8. */
+  /** Maximum number of attempts per call, including the first. Default 8. */
   readonly attemptsMax?: number;
 }
 
@@ -30,17 +30,17 @@ export class RetryBudget {
     this.#tokens = reserve;
   }
 
-  /** Repetitions that could be made now. */
+  /** Number of retries currently available. */
   get tokens(): number {
     return this.#tokens;
   }
 
-  /** A call was made. */
+  /** Credits the budget for one new call. */
   deposit(): void {
     this.#tokens = Math.min(this.reserve, this.#tokens + this.share);
   }
 
-  /** Takes one repetition; false if there is none. */
+  /** Spends one retry. Returns false if the budget is exhausted. */
   withdraw(): boolean {
     if (this.#tokens < 1) return false;
     this.#tokens -= 1;
@@ -48,18 +48,24 @@ export class RetryBudget {
   }
 }
 
-/** A node says by one of these codes that it did nothing, and that another node or another time may do. */
+/**
+ * Error codes that guarantee that the command was not executed, so it can be retried later or on another
+ * node.
+ */
 export const NOT_DONE: ReadonlySet<string> = new Set(['TRYAGAIN', 'LOADING', 'MISCONF', 'MOVED', 'ASK']);
 
 const repeatBaseMs = 10;
 const repeatLimitMs = 500;
 
-/** The wait before a call is made again, milliseconds. @param round 0 before the first repetition */
+/**
+ * Returns the delay before a retry, in milliseconds.
+ * @param round 0 for the first retry
+ */
 export function repeatWaitMs(round: number, random: () => number): number {
   return fullJitterMs(round, repeatBaseMs, repeatLimitMs, random);
 }
 
-/** A wait in milliseconds: evenly from 0 to `baseMs` × 2^`round`, at most to `limitMs`. */
+/** Returns a uniformly random delay from 0 to min(`baseMs` × 2^`round`, `limitMs`), in milliseconds. */
 export function fullJitterMs(round: number, baseMs: number, limitMs: number, random: () => number): number {
   return random() * Math.min(limitMs, baseMs * 2 ** Math.min(round, 30));
 }

@@ -1,7 +1,6 @@
 /**
- * A call: one operation from the moment the program asks until its promise is settled, however often it
- * is sent meanwhile. It keeps the one thing that must not be lost between the attempts: whether a write
- * may have been applied by one of them.
+ * A call: one operation, from the application's request until its promise settles, across all attempts. It
+ * tracks whether any attempt may have applied a write, which determines the `outcome` of an error.
  */
 
 import type { Outcome } from '../src/base/errors.ts';
@@ -9,27 +8,33 @@ import type { RespValue } from '../src/resp/value.ts';
 import type { Exchange, Word } from './connection.ts';
 import { DureError } from './errors.ts';
 
-/** Of every call. */
+/** Options that every call accepts. */
 export interface CallOptions {
-  /** Gives the call up. A write that was sent before may still be applied. */
+  /** Aborts the call. A write that was already sent may still be applied. */
   readonly signal?: AbortSignal | undefined;
-  /** Milliseconds from now, for all attempts together. Default: that of the client. */
+  /**
+   * Time limit for the call, including retries, in milliseconds. Default: the `deadlineMs` of the client or
+   * node.
+   */
   readonly deadlineMs?: number | undefined;
 }
 
-/** What to send and how to read the answer. */
+/** A command, its routing and retry properties, and the parser for its reply. */
 export interface Operation<T> {
   readonly words: readonly Word[];
-  /** The slot of its key; -1 when any node will do. */
+  /** Hash slot of the key, or -1 if any node can serve the command. */
   readonly slot: number;
   readonly isWrite: boolean;
-  /** Whether it may be sent again although it may have been applied already. */
+  /** True if it may be retried even when an earlier attempt may have been applied. */
   readonly isRepeatable: boolean;
-  /** @throws DureError for an answer that cannot be read */
+  /**
+   * Parses the reply.
+   * @throws DureError if the reply is malformed
+   */
   read(reply: RespValue): T;
 }
 
-/** What a call tells the engine. */
+/** Callbacks from a call to its `Dispatcher`. */
 export interface CallHost {
   replied(call: Call<unknown>, reply: RespValue): void;
   lost(call: Call<unknown>, sent: boolean, reason: string): void;
@@ -38,19 +43,19 @@ export interface CallHost {
 
 export class Call<T> implements Exchange {
   readonly operation: Operation<T>;
-  /** Monotonic milliseconds, both. */
+  /** Both times are in milliseconds on the monotonic clock. */
   readonly startedAt: number;
   readonly deadlineAt: number;
   settled = false;
-  /** Times it was handed to a connection. */
+  /** Number of times the call was queued on a connection. */
   attempts = 0;
-  /** The node that has it, or had it last. */
+  /** Address of the node of the current or last attempt. */
   node = '';
-  /** Nodes that failed it since the last time that all had. */
+  /** Nodes on which the call has failed. Cleared once it has failed on all of them. */
   readonly tried: string[] = [];
-  /** Some attempt may have been applied, or may be later. */
+  /** True if an earlier attempt may have been applied, or may still be. */
   mayBeApplied = false;
-  /** It was written and its answer is due. */
+  /** True from the write to the socket until the reply arrives. */
   isUnderWay = false;
   /** Why the last attempt failed. */
   lastProblem = '';
@@ -82,7 +87,7 @@ export class Call<T> implements Exchange {
     return this.operation.words;
   }
 
-  /** What a failure now would mean for the data. */
+  /** The outcome to report if the call failed now. */
   get outcome(): Outcome {
     if (!this.operation.isWrite) return 'none';
     return this.mayBeApplied || this.isUnderWay ? 'unknown' : 'fail';
@@ -108,7 +113,7 @@ export class Call<T> implements Exchange {
     this.#resolve(value);
   }
 
-  /** Fails with what is known of the data: see `outcome`. */
+  /** Rejects the call with an error that carries the current `outcome`. */
   fail(code: string, retryable: boolean, message: string, cause?: unknown): void {
     const problem =
       this.lastProblem === '' || message.includes(this.lastProblem) ? '' : `: ${this.lastProblem}`;

@@ -1,6 +1,7 @@
 /**
- * The client: connects to a cluster and is the space of all keys. Everything hard is elsewhere (`engine.ts`
- * sends, `directory.ts` knows the nodes, `space.ts` speaks of values); this file puts it together.
+ * The `Client` class and `connect`. A client is the `Space` of all keys, plus publish/subscribe, scripts,
+ * events and metrics. Routing and retries are in `engine.ts`, node discovery in `directory.ts`, and key
+ * operations in `space.ts`.
  */
 
 import { utf8Text } from '../src/base/bytes.ts';
@@ -32,18 +33,21 @@ import { withoutUrls } from './url.ts';
 import { shared } from './within.ts';
 
 export interface PublishOptions<M> extends CallOptions {
-  /** Default: JSON. */
+  /** Encodes the message. Default: JSON. */
   readonly codec?: Codec<M> | undefined;
 }
 
-/** A script that answers with an error may have written before: only of what no node took it is known that nothing was done. */
+/**
+ * Changes the outcome of a script error to `unknown`, because the script may have written before it failed.
+ * Errors raised by the client itself and retryable rejections keep their outcome: the script never ran.
+ */
 function scriptError(error: unknown): unknown {
   if (!(error instanceof DureError) || error.outcome !== 'fail' || error.retryable) return error;
   if (!/^[A-Z]/.test(error.code)) return error;
   return new DureError(error.code, 'unknown', false, error.message, error);
 }
 
-/** Drops from a near cache what a node says is old. */
+/** Returns a watcher that applies the nodes' invalidation messages to a near cache. */
 function watcherOf(near: NearCache): NodeWatcher {
   return {
     pushed: ({ items: [kind, keys] }) => {
@@ -51,13 +55,16 @@ function watcherOf(near: NearCache): NodeWatcher {
       if (!Array.isArray(keys)) near.clear();
       else for (const key of keys) if (key instanceof Uint8Array) near.invalidate(utf8Text(key));
     },
-    // What was read by it is heard of no more.
+    // Keys read on the lost connection are no longer tracked.
     lost: () => near.clear(),
   };
 }
 
 export interface CloseOptions {
-  /** How long calls under way have to end, milliseconds; then they fail with `closed`. Default 1000. */
+  /**
+   * Grace period for in-flight calls, in milliseconds. Calls still pending after it fail with `closed`.
+   * Default 1000.
+   */
   readonly graceMs?: number | undefined;
 }
 
@@ -66,11 +73,11 @@ export class Client<T> extends Space<T> {
   readonly #store: Store;
   readonly #near: NearCache | undefined;
   readonly #subscriptions: Subscriptions;
-  /** What was said on the connections. */
+  /** The consistency set on every connection during the handshake. */
   readonly #consistency: Consistency | undefined;
   readonly #defaults: SpaceOptions<T>;
 
-  /** Use `connect`. */
+  /** Use `connect` to create a client. */
   constructor(
     engine: Engine,
     near: NearCache | undefined,
@@ -89,8 +96,10 @@ export class Client<T> extends Space<T> {
   }
 
   /**
-   * The keys that begin with `prefix`, with a type of their own. What `options` leave out is as in the
-   * client, but for the codec, which is JSON, the resolver and the TTL, of which there is none.
+   * Returns a typed view of the keys that start with `prefix`. It shares this client's connections.
+   *
+   * `consistency` and `repeatWrites` default to the client's. The other options are not inherited: by default
+   * a space uses JSON, no resolver and no TTL of its own.
    */
   space<U>(prefix: string, options: Partial<SpaceOptions<U>> = {}): Space<U> {
     checkNames(options, SPACE_NAMES);
@@ -105,15 +114,16 @@ export class Client<T> extends Space<T> {
   }
 
   /**
-   * Subscribes to channels, or to patterns of channels. Once the promise resolves nothing that is published anywhere is missed, as
-   * long as the connection lasts.
+   * Subscribes to channels or channel patterns. Once the promise resolves, the subscription receives every
+   * matching message published on any node for as long as the connection lasts. After a lost connection the
+   * client resubscribes and calls `onGap`.
    *
    * ```ts
    * await using news = await client.subscribe<News>('news');
    * for await (const { value } of news) show(value);
    * ```
    *
-   * @param listener takes the messages instead of a loop
+   * To receive messages by callback instead of by iteration, pass a listener as the second argument.
    */
   subscribe<M = unknown>(topics: Topics, options?: SubscribeOptions<M>): Promise<Subscription<M>>;
   subscribe<M = unknown>(
@@ -135,15 +145,18 @@ export class Client<T> extends Space<T> {
     return subscription;
   }
 
-  /** Publishes a message. @returns how many subscriptions in the cluster it was handed to */
+  /**
+   * Publishes a message to a channel.
+   * @returns the number of subscriptions in the cluster that received it
+   */
   async publish<M = unknown>(channel: string, message: M, options?: PublishOptions<M>): Promise<number> {
     checkNames(options, PUBLISH_NAMES);
     return this.#engine.call(publishOperation(channel, encodeMessage(message, options?.codec)), options);
   }
 
   /**
-   * Runs a script on keys of one slot, as a whole. What it does is not repeated if it is unknown whether it was done, unless it only
-   * reads.
+   * Runs a script atomically. All keys must be in one hash slot. A script whose outcome is unknown is retried
+   * only if it is declared `isReadOnly`.
    */
   async run<K extends number, R>(
     script: Script<K, R>,
@@ -174,7 +187,7 @@ export class Client<T> extends Space<T> {
         });
         if (reply !== undefined) return script.answerOf(reply);
       }
-      // From then on nodes know it by its hash, unless they forgot it.
+      // EVAL caches the script, so later calls use EVALSHA and fall back on NOSCRIPT.
       const reply = await ask('EVAL', lua);
       script.isSent = true;
       return script.answerOf(reply);
@@ -185,12 +198,15 @@ export class Client<T> extends Space<T> {
     }
   }
 
-  /** Listens to an event. @returns a function that ends it */
+  /**
+   * Adds an event listener.
+   * @returns a function that removes the listener
+   */
   on<K extends keyof ClientEvents>(name: K, listener: Listener<ClientEvents[K]>): () => void {
     return this.#engine.emitter.on(name, listener);
   }
 
-  /** What was counted since the client was made. */
+  /** Returns a snapshot of the counters and latencies since the client was created. */
   metrics(): ClientMetrics {
     const { latency, ...counts } = this.#engine.tally;
     return {
@@ -202,7 +218,10 @@ export class Client<T> extends Space<T> {
     };
   }
 
-  /** Closes all connections, after the calls under way have ended. No calls can be made any more. */
+  /**
+   * Ends all subscriptions, waits up to `graceMs` for in-flight calls, and closes all connections. New calls
+   * fail with `closed`.
+   */
   async close({ graceMs = 1000 }: CloseOptions = {}): Promise<void> {
     this.#subscriptions.close();
     await this.#engine.close(graceMs);
@@ -214,10 +233,15 @@ export class Client<T> extends Space<T> {
 }
 
 /**
- * Connects to a cluster, through whichever of `nodes` answers first.
+ * Connects to a cluster through whichever of `nodes` answers first, and discovers the other nodes.
  *
- * @throws DureError `unreachable` when none answers within the deadline, `WRONGPASS` or `NOAUTH` for the
- *   password, `invalid` for options that cannot be used
+ * ```ts
+ * await using client = await connect({ nodes: ['127.0.0.1:6379'] });
+ * await client.put('greeting', 'hello');
+ * ```
+ *
+ * @throws DureError `unreachable` if no node answers within the deadline, `WRONGPASS` or `NOAUTH` if
+ *   authentication fails, `invalid` for invalid options
  */
 export async function connect<T = unknown>(given: ConnectOptions<T>): Promise<Client<T>> {
   const options = withoutUrls(given);
@@ -233,7 +257,8 @@ export async function connect<T = unknown>(given: ConnectOptions<T>): Promise<Cl
     await engine.close(0);
     throw error;
   }
-  // The consistency of the client is said on its connections, and need not be said with each operation.
+  // The client's consistency is set once per connection, so the root space does not repeat it on every
+  // command.
   return new Client<T>(engine, near, options.consistency, {
     codec: options.codec ?? jsonCodec<T>(),
     merge: options.merge,

@@ -1,17 +1,24 @@
-/**
- * Codecs: how a value of the program becomes the bytes that Dure stores, and back. Dure never looks into them.
- */
+/** Codecs convert between application values and the opaque bytes that Dure stores. */
 
 import { utf8Bytes, utf8Text } from '../src/base/bytes.ts';
 
-/** Turns values into bytes and back. Both ways must be pure: the bytes of a put may be sent more than once. */
+/**
+ * Converts values to bytes and back. Both functions must be pure, because the bytes of a put may be sent more
+ * than once.
+ */
 export interface Codec<T> {
   encode(value: T): Uint8Array;
-  /** @param bytes belong to the client and are good for the call only: copy what is kept. */
+  /**
+   * Decodes a stored value.
+   * @param bytes owned by the client and valid only during this call; copy anything you keep
+   */
   decode(bytes: Uint8Array): T;
 }
 
-/** Values as JSON in UTF-8. `undefined`, functions and symbols are refused, since JSON cannot say them. */
+/**
+ * Returns the default codec: JSON in UTF-8. It rejects `undefined`, functions and symbols, which JSON cannot
+ * represent.
+ */
 export function jsonCodec<T = unknown>(): Codec<T> {
   return json as Codec<T>;
 }
@@ -25,16 +32,16 @@ const json: Codec<unknown> = {
   decode: (bytes) => JSON.parse(utf8Text(bytes)) as unknown,
 };
 
-/** Bytes as they are. What `get` gives is a copy of its own. */
+/** Stores raw bytes. `get` returns a copy that the caller owns. */
 export const bytesCodec: Codec<Uint8Array> = {
   encode: (value) => value,
   decode: (bytes) => new Uint8Array(bytes),
 };
 
-/** Text in UTF-8. */
+/** Stores strings as UTF-8. */
 export const textCodec: Codec<string> = { encode: utf8Bytes, decode: utf8Text };
 
-/** Whole numbers of any size, in digits: exact where JSON would round them, beyond 2^53. */
+/** Stores integers of any size as decimal digits. Unlike JSON, it is exact beyond 2^53. */
 export const bigintCodec: Codec<bigint> = {
   encode: (value) => utf8Bytes(value.toString()),
   decode: (bytes) => BigInt(utf8Text(bytes)),

@@ -1,6 +1,6 @@
 /**
- * What lists, hashes, sets, sorted sets and streams have in common: a key, a codec for what they hold, and the way to their node.
- * Each of their methods is one command of Redis; the client sends it, an embedded node carries it out itself.
+ * Base class of lists, hashes, sets, sorted sets and streams: a key, a codec for the elements, and a `Store`.
+ * Each method maps to one Redis command, which a client sends and an embedded node executes in process.
  */
 
 import { byteString, utf8Text } from '../src/base/bytes.ts';
@@ -17,7 +17,7 @@ import type { Store } from './store.ts';
 import type { Terms } from './terms.ts';
 
 export interface CollectionOptions<V> {
-  /** Of its values. Default: JSON. */
+  /** Encodes and decodes the elements. Default: JSON. */
   readonly codec?: Codec<V> | undefined;
 }
 
@@ -27,34 +27,37 @@ export interface ReadOptions extends CallOptions {
 
 export interface ChangeOptions extends ReadOptions {
   /**
-   * Whether it is sent again when it is unknown whether it was done. Default: as writes of the space, for changes that come to the
-   * same when they are done twice; never for the others.
+   * Whether to retry the command when its outcome is unknown. Default: idempotent commands are retried like
+   * the space's other writes (see `repeatWrites`); the others are not.
    */
   readonly repeat?: boolean | undefined;
 }
 
 export interface WaitOptions {
-  /** How long to wait, milliseconds; Infinity for ever. Default: the deadline of calls. */
+  /**
+   * Maximum time to block, in milliseconds; `Infinity` blocks indefinitely. Default: the `deadlineMs` of the
+   * client or node.
+   */
   readonly waitMs?: number | undefined;
-  /** Ends the wait. */
+  /** Cancels the wait. */
   readonly signal?: AbortSignal | undefined;
   readonly consistency?: Consistency | undefined;
 }
 
-/** What a collection is made of. */
+/** The key of a collection, and what it shares with its space. */
 export interface CollectionPlace {
   readonly store: Store;
   readonly near: NearCache | undefined;
   readonly terms: Terms;
-  /** With the prefix of the space. */
+  /** The full key, including the prefix of the space. */
   readonly key: string;
 }
 
-/** Letters of a value that an error tells. */
+/** Maximum number of characters of a value quoted in an error message. */
 const shownMax = 1000;
 
 export abstract class Collection<V> {
-  /** Where it lies, with the prefix of its space. */
+  /** The full key of the collection, including the prefix of its space. */
   readonly key: string;
   readonly #place: CollectionPlace;
   readonly #codec: Codec<V>;
@@ -66,18 +69,21 @@ export abstract class Collection<V> {
     this.#codec = codec;
   }
 
-  /** As errors call it: `list`. */
+  /** The type name used in error messages, such as `list`. */
   protected abstract readonly kind: string;
 
-  /** How many elements there are; 0 of a collection that is not there. */
+  /** Returns the number of elements, or 0 if the key does not exist. */
   abstract size(options?: ReadOptions): Promise<number>;
 
-  /** Removes all: an empty collection is none. */
+  /** Removes all elements by deleting the key. */
   async clear(options?: ChangeOptions): Promise<void> {
     await this.change(['DEL', this.key], true, options);
   }
 
-  /** Lets the whole be gone after so many milliseconds. @returns whether there is anything */
+  /**
+   * Sets a time to live on the whole collection, in milliseconds.
+   * @returns false if the key does not exist
+   */
   async expire(ttlMs: number, options?: ChangeOptions): Promise<boolean> {
     checkTtl(ttlMs);
     return (await this.change(['PEXPIRE', this.key, String(ttlMs)], true, options)) === 1;
@@ -91,7 +97,11 @@ export abstract class Collection<V> {
     return this.#told(store.ask(terms.prefixOf(options), command, options));
   }
 
-  /** @internal @param isIdempotent twice comes to the same as once */
+  /**
+   * Executes a write command.
+   * @param isIdempotent true if executing it twice has the same effect as once
+   * @internal
+   */
   protected async change(
     words: readonly Word[],
     isIdempotent: boolean,
@@ -110,9 +120,11 @@ export abstract class Collection<V> {
   }
 
   /**
+   * Executes a blocking command.
+   * @param retryOnUnknown keep waiting after an attempt with an unknown outcome; an element that it popped is
+   *   lost
+   * @returns null on timeout
    * @internal
-   * @param goesOn after a node was lost that may have given something: that is gone then
-   * @returns null when nothing came in time
    */
   protected async wait(
     command: Omit<WaitingCommand, 'key'>,
@@ -136,12 +148,15 @@ export abstract class Collection<V> {
     }
   }
 
-  /** @internal What a near cache has of it is old. */
+  /**
+   * Invalidates the key in the near cache.
+   * @internal
+   */
   protected forget(): void {
     this.#place.near?.invalidate(this.key);
   }
 
-  /** What a node says of a key that holds something else is told in more words. */
+  /** Replaces the message of a WRONGTYPE error with one that names the key and the expected type. */
   async #told(reply: Promise<RespValue>): Promise<RespValue> {
     try {
       return await reply;
@@ -161,7 +176,10 @@ export abstract class Collection<V> {
     }
   }
 
-  /** @internal Undefined for no value. */
+  /**
+   * Decodes an element. Returns undefined for a nil reply.
+   * @internal
+   */
   protected decode(reply: RespValue | undefined): V | undefined {
     if (!(reply instanceof Uint8Array)) return undefined;
     try {
@@ -172,7 +190,10 @@ export abstract class Collection<V> {
     }
   }
 
-  /** @internal As `decode`, of a value that is nowhere else any more: if it cannot be decoded, the error tells it. */
+  /**
+   * Decodes an element that was popped. It no longer exists in the store, so a decoding error quotes it.
+   * @internal
+   */
   protected decodeTaken(reply: RespValue | undefined): V | undefined {
     try {
       return this.decode(reply);
@@ -189,7 +210,7 @@ export abstract class Collection<V> {
   }
 }
 
-/** The items of a reply, flat or not; none of one that is nothing. */
+/** Returns the items of an array or set reply, the pairs of a map reply, or an empty array for nil. */
 export function listOf(reply: RespValue | undefined): readonly RespValue[] {
   if (Array.isArray(reply)) return reply;
   if (reply instanceof SetReply) return reply.items;
@@ -205,7 +226,7 @@ export function numberOf(reply: RespValue | undefined): number {
 
 const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** A name in UTF-8; of one that is not each byte is a letter, as HTTP shows it. */
+/** Decodes a field name as UTF-8. Invalid UTF-8 is decoded as one character per byte, as in the HTTP API. */
 export function nameOf(reply: RespValue | undefined): string {
   if (!(reply instanceof Uint8Array)) return '';
   try {
@@ -215,23 +236,26 @@ export function nameOf(reply: RespValue | undefined): string {
   }
 }
 
-/** A text that a node wrote, such as an id. */
+/** Decodes a string generated by the server, such as a stream entry ID. */
 export function textOf(reply: RespValue | undefined): string {
   return reply instanceof Uint8Array ? utf8Text(reply) : String(reply);
 }
 
-/** Seconds, as commands that wait take them. */
+/** Formats a timeout as the seconds argument of a blocking command. */
 export function secondsOf(ms: number): string {
   return (ms / 1000).toFixed(3);
 }
 
-/** @throws DureError `invalid` for what is no whole number */
+/**
+ * Formats an integer argument.
+ * @throws DureError `invalid` if `value` is not a safe integer
+ */
 export function wholeText(name: string, value: number): string {
   if (Number.isSafeInteger(value)) return String(value);
   throw invalid(`${name} is a whole number`);
 }
 
-/** One after the other of what `take` gives, until `signal` is aborted. */
+/** Yields the results of repeated calls to `take` until `signal` is aborted. */
 export async function* untilAborted<T>(
   signal: AbortSignal | undefined,
   take: () => Promise<T | undefined>,

@@ -1,4 +1,7 @@
-/** The collections of a space: each is an object that stands for a key, made without asking anybody. */
+/**
+ * Factory methods for the collections of a space. Each returns a handle to a key without contacting the
+ * cluster.
+ */
 
 import { jsonCodec } from './codec.ts';
 import type { CollectionOptions, CollectionPlace } from './collection.ts';
@@ -14,7 +17,7 @@ import type { Terms } from './terms.ts';
 import { ValueSet } from './value-set.ts';
 
 export class Collections {
-  /** Before each key of the space. */
+  /** The prefix added to every key of this space. */
   readonly prefix: string;
   readonly #place: Omit<CollectionPlace, 'key'>;
 
@@ -24,12 +27,14 @@ export class Collections {
     this.#place = { store, near, terms };
   }
 
-  /** Values in an order: a queue, a log, the last hundred of something. */
+  /**
+   * Returns a handle to the list at `key`: an ordered sequence, such as a queue or the most recent N items.
+   */
   list<V = unknown>(key: string, options?: CollectionOptions<V>): List<V> {
     return new List(this.#at(key, options), options?.codec ?? jsonCodec());
   }
 
-  /** Values under names: an object that is read and written field by field. */
+  /** Returns a handle to the hash at `key`: an object whose fields are read and written individually. */
   hash<F extends object = Record<string, unknown>>(
     key: string,
     options?: CollectionOptions<F[FieldOf<F>]>,
@@ -37,17 +42,17 @@ export class Collections {
     return new Hash(this.#at(key, options), options?.codec ?? jsonCodec());
   }
 
-  /** Values without an order, each there once. */
+  /** Returns a handle to the set at `key`: unordered, unique values. */
   set<V = unknown>(key: string, options?: CollectionOptions<V>): ValueSet<V> {
     return new ValueSet(this.#at(key, options), options?.codec ?? jsonCodec());
   }
 
-  /** Values in the order of their scores. */
+  /** Returns a handle to the sorted set at `key`: unique values ordered by score. */
   sortedSet<V = unknown>(key: string, options?: CollectionOptions<V>): SortedSet<V> {
     return new SortedSet(this.#at(key, options), options?.codec ?? jsonCodec());
   }
 
-  /** Entries that stay when they were read, for many readers. */
+  /** Returns a handle to the stream at `key`: an append-only log that many consumers can read. */
   stream<F extends object = Record<string, unknown>>(
     key: string,
     options?: CollectionOptions<F[FieldOf<F>]>,

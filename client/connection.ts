@@ -1,12 +1,13 @@
 /**
- * One connection to a node: requests out in one write a turn, replies matched in order.
+ * A pipelined connection to a node. Requests are written once per event-loop iteration, and replies are
+ * matched in FIFO order.
  *
- * A request waits in the outbox until the turn of the event loop ends; then the whole outbox is written at once, and
- * its requests are under way until their replies come. When the connection breaks, what lies in the outbox was surely
- * not sent, and of what was under way nobody knows.
+ * A request waits in the outbox until the end of the iteration, and is in flight from the write until its
+ * reply. When the connection breaks, requests in the outbox were certainly not sent, and the outcome of those
+ * in flight is unknown.
  *
- * A connection that is silent though replies are due, or does not answer a ping when idle, is half open (the
- * node froze, a cable was cut) and is given up.
+ * A connection that stays silent while replies are due, or does not answer an idle PING, is treated as
+ * half-open (a frozen node, a network partition) and closed.
  */
 
 import { ByteWriter, utf8Text } from '../src/base/bytes.ts';
@@ -16,47 +17,58 @@ import { ErrorReply, PushReply, type RespValue } from '../src/resp/value.ts';
 import { Fifo } from './fifo.ts';
 import type { Dial, Pipe, PipeEvents } from './socket.ts';
 
-/** A word of a request: text is sent in UTF-8. */
+/** A command argument. Strings are sent as UTF-8. */
 export type Word = string | Uint8Array;
 
-/** A request on a connection, and who wants its reply. One of the last two is called, once. */
+/** A request and the callbacks for its result. At most one of `replied` and `lost` is called, once. */
 export interface Exchange {
   readonly words: readonly Word[];
-  /** Nobody wants the reply any more: it need not be sent, and what comes is dropped. */
+  /**
+   * True if the caller no longer wants the reply: the request need not be sent, and its reply is discarded.
+   */
   readonly settled: boolean;
-  /** It is about to be written. */
+  /** Called just before the request is written. */
   sending(): void;
   replied(reply: RespValue): void;
-  /** The connection is gone. @param sent whether the request may have reached the node */
+  /**
+   * Called when the connection closes.
+   * @param sent true if the request may have reached the node
+   */
   lost(sent: boolean, reason: string): void;
 }
 
 export interface ConnectionLimits {
-  /** Requests in the outbox and under way. */
+  /** Maximum number of requests in the outbox and in flight. */
   readonly inFlightMax: number;
-  /** Bytes in the outbox. */
+  /** Maximum size of the outbox. */
   readonly outboxBytesMax: number;
-  /** From dialling to the end of the handshake, milliseconds. */
+  /** Time limit for connecting and completing the handshake. */
   readonly connectTimeoutMs: number;
-  /** An idle connection is pinged after so long. */
+  /** Idle time after which a PING is sent. */
   readonly pingIntervalMs: number;
-  /** Replies are due, and nothing came for so long: the connection is given up. */
+  /** The connection is closed if replies are due and nothing arrives for this long. */
   readonly silenceMsMax: number;
   readonly reply: ReplyLimits;
 }
 
-/** Words said on a new connection before any request. */
+/** Commands sent on a new connection before any request. */
 export type Handshake = readonly (readonly Word[])[];
 
 export interface ConnectionEvents {
   ready(connection: Connection): void;
-  /** After `ready` or instead of it. `code` is the first word of an error in the handshake. */
+  /**
+   * Called after `ready`, or instead of it. `code` is the prefix of the error reply that caused the close, or
+   * `protocol`.
+   */
   closed(connection: Connection, reason: string, code: string | undefined): void;
-  /** The node said something that is no reply. */
+  /** Called for an out-of-band RESP3 push message. */
   pushed(message: PushReply): void;
 }
 
-/** Pushes that answer a request, one each: those of SUBSCRIBE and its kin for a single name. */
+/**
+ * Push messages that are the reply to a request. SUBSCRIBE and its relatives send exactly one when given a
+ * single name.
+ */
 const answers: ReadonlySet<string> = new Set(['subscribe', 'psubscribe', 'unsubscribe', 'punsubscribe']);
 
 function isAnswer({ items: [kind] }: PushReply): boolean {
@@ -81,7 +93,7 @@ export class Connection implements PipeEvents {
   #closed = false;
   #reason = '';
   #code: string | undefined;
-  /** When bytes came last, or when the first of the requests under way went out, if that is later. */
+  /** When bytes last arrived, or when the connection last went from idle to busy if that is later. */
   #heardAt = now();
 
   constructor(
@@ -99,17 +111,20 @@ export class Connection implements PipeEvents {
     this.#pipe = dial(host, port, this);
   }
 
-  /** Requests in the outbox and under way. */
+  /** Number of requests in the outbox and in flight. */
   get load(): number {
     return this.#underWay.length + this.#outbox.length;
   }
 
-  /** Takes a request, to be written when the turn ends. False: the connection has as much as it may. */
+  /**
+   * Queues a request, to be written at the end of the event-loop iteration. Returns false if the connection
+   * is full or closed.
+   */
   send(exchange: Exchange): boolean {
     const { inFlightMax, outboxBytesMax } = this.#limits;
     if (this.#closed || this.load >= inFlightMax) return false;
     const bytes = bytesOfWords(exchange.words);
-    // A request that is larger than the outbox may go alone.
+    // An oversized request is accepted if the outbox is empty.
     if (this.#outboxBytes > 0 && this.#outboxBytes + bytes > outboxBytesMax) return false;
     this.#outboxBytes += bytes;
     this.#outbox.push(exchange);
@@ -136,7 +151,7 @@ export class Connection implements PipeEvents {
     if (this.#writer.length > 0) this.#pipeFull = !this.#pipe.write(this.#writer.take());
   };
 
-  /** Looks whether the other side still lives; called now and then. */
+  /** Checks timeouts and pings an idle connection. Called periodically. */
   check(time: number): void {
     if (this.#closed) return;
     const silentMs = time - this.#heardAt;
@@ -149,7 +164,7 @@ export class Connection implements PipeEvents {
     }
   }
 
-  /** Closes at once: what is under way is lost. */
+  /** Closes the connection immediately. Pending requests are reported as lost. */
   close(reason: string, code?: string): void {
     if (this.#closed) return;
     this.#reason = reason;
@@ -158,7 +173,7 @@ export class Connection implements PipeEvents {
     this.#end();
   }
 
-  // What the socket reports.
+  // `TransportEvents` implementation.
 
   opened(): void {
     let left = this.#handshake.length;
@@ -194,7 +209,7 @@ export class Connection implements PipeEvents {
         if (exchange !== undefined) {
           if (!exchange.settled) exchange.replied(reply);
         } else if (reply instanceof ErrorReply) {
-          // A node that has no room says so before it is asked, and closes.
+          // A node at its connection limit sends an unsolicited error and closes.
           this.close(reply.text, reply.code);
         } else this.close('a reply that nobody asked for');
       }
@@ -217,7 +232,7 @@ export class Connection implements PipeEvents {
   #end(): void {
     this.#closed = true;
     this.ready = false;
-    // First the word that the node is gone, so that what is lost is not sent there again.
+    // Report the closed connection first, so that its requests are not retried on it.
     this.#events.closed(this, this.#reason, this.#code);
     for (;;) {
       const exchange = this.#underWay.shift();
@@ -229,7 +244,10 @@ export class Connection implements PipeEvents {
   }
 }
 
-/** A request of the connection itself. */
+/**
+ * A request issued by the client itself, such as a handshake command or PING. It is not retried or counted as
+ * a call.
+ */
 export class Internal implements Exchange {
   readonly settled = false;
   readonly words: readonly Word[];

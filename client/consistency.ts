@@ -1,7 +1,7 @@
 /**
- * The PACELC dial as a client turns it: a named preset, numbers, or a preset with something changed. What is
- * said here takes the place of the policy of the key's prefix; a node refuses what its cluster cannot do
- * (W > N) and says why.
+ * Consistency overrides: a PACELC preset, explicit quorum sizes, or a preset with adjustments. An override
+ * replaces the policy of the key's prefix. A node rejects one that its cluster cannot satisfy, such as W > N,
+ * and says why.
  */
 
 import { invalid } from './errors.ts';
@@ -9,27 +9,27 @@ import { CONSISTENCY_NAMES, checkNames } from './names.ts';
 
 export type ConsistencyPreset = 'PA/EL' | 'PA/EC' | 'PC/EL' | 'PC/EC';
 
-/** `preset`, or both of `r` and `w`, and what else is to be said. */
+/** A consistency given as options. Requires either `preset`, or both `r` and `w`; other fields adjust it. */
 export interface ConsistencyNumbers {
   readonly preset?: ConsistencyPreset | undefined;
-  /** Replicas that answer a read, 1 to N. */
+  /** Read quorum: the number of replicas that must answer a read, from 1 to N. */
   readonly r?: number | undefined;
-  /** Replicas that acknowledge a write, 1 to N. */
+  /** Write quorum: the number of replicas that must acknowledge a write, from 1 to N. */
   readonly w?: number | undefined;
-  /** `strict`: only the replicas of the key count; `sloppy`: others may stand in for them. */
+  /** `strict` counts only the key's replicas toward a quorum. `sloppy` also counts fallback nodes. */
   readonly quorum?: 'strict' | 'sloppy' | undefined;
-  /** What becomes of concurrent writes. */
+  /** Whether concurrent writes are kept as siblings or resolved by timestamp. */
   readonly conflicts?: 'siblings' | 'last-write-wins' | undefined;
 }
 
 export type Consistency = ConsistencyPreset | ConsistencyNumbers;
 
 const presets: readonly string[] = ['PA/EL', 'PA/EC', 'PC/EL', 'PC/EC'];
-/** N is never greater. */
+/** Upper bound of the replication factor N. */
 const replicasMax = 15;
 
 /**
- * The words after `DURE.CONSISTENCY` or `DURE.WITH`.
+ * Returns the arguments for `DURE.CONSISTENCY` or `DURE.WITH`.
  * @throws DureError `invalid`
  */
 export function consistencyWords(consistency: Consistency): readonly string[] {
@@ -52,7 +52,10 @@ export function consistencyWords(consistency: Consistency): readonly string[] {
   return words;
 }
 
-/** Whether only the replicas of a key count, so that with R + W > N its reads and writes have one order. */
+/**
+ * Returns true if the consistency uses a strict quorum (no fallback nodes). With R + W > N, operations on a
+ * key are then totally ordered.
+ */
 export function isStrict(consistency: Consistency | undefined): boolean {
   const { preset, quorum } =
     typeof consistency === 'string' ? { preset: consistency, quorum: undefined } : (consistency ?? {});

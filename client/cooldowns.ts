@@ -1,10 +1,10 @@
 /**
- * Nodes that are left alone for a while because they refused a request.
+ * Per-node cooldowns after a rejected request.
  *
- * A node that is starting, stopping, overloaded or cut off from the others refuses all that comes, and each refusal
- * costs a repetition. So nothing is sent there for a moment, unless all other nodes are cooling down too; then it is
- * tried again, and the moment doubles if that was in vain. A node that refused some keys only is avoided for others
- * too: their requests take a hop meanwhile.
+ * A node that is starting, stopping, overloaded or partitioned from its peers rejects every request, and each
+ * rejection costs a retry. The client therefore avoids it briefly, unless all other nodes are cooling down
+ * too. The cooldown doubles if the node rejects again soon afterwards. Cooldowns are per node, not per key,
+ * so requests that it could have served take an extra hop meanwhile.
  */
 
 const cooldownMsFirst = 100;
@@ -18,19 +18,22 @@ interface Cooldown {
 export class Cooldowns {
   readonly #cooldowns: Map<string, Cooldown> = new Map();
 
-  /** Whether any node may be cooling down: if not, none has to be asked. */
+  /** True if no node is cooling down, so callers can skip the per-node checks. */
   get isEmpty(): boolean {
     return this.#cooldowns.size === 0;
   }
 
-  /** A node refused a request. @param time monotonic milliseconds, here and below */
+  /**
+   * Records that a node rejected a request.
+   * @param time milliseconds on the monotonic clock, as in `isCooling`
+   */
   refused(node: string, time: number): void {
     const last = this.#cooldowns.get(node);
-    // Sent before the others had come back.
+    // Already cooling down: this request was sent before the first rejection arrived.
     if (last !== undefined && time < last.until) return;
     const isAgain = last !== undefined && !isOver(last, time);
     const ms = isAgain ? Math.min(last.ms * 2, cooldownMsMax) : cooldownMsFirst;
-    // Of nodes that are no more as well.
+    // Prune expired entries, including those of nodes that left the cluster.
     for (const [other, cooldown] of this.#cooldowns)
       if (isOver(cooldown, time)) this.#cooldowns.delete(other);
     this.#cooldowns.set(node, { until: time + ms, ms });
@@ -45,7 +48,7 @@ export class Cooldowns {
   }
 }
 
-/** It is so long ago that another refusal begins anew. */
+/** Returns true if the cooldown ended so long ago that the next one starts from the initial duration. */
 function isOver({ until, ms }: Cooldown, time: number): boolean {
   return time >= until + 2 * ms;
 }

@@ -1,9 +1,9 @@
 /**
- * The nodes a client knows, its links to them, the table that says which of them hold a key, and the policies.
+ * The client's view of the cluster: known nodes, the links to them, the slot map and the policies.
  *
- * The table comes from the nodes themselves and is asked for again now and then, when a link is lost or made, and when
- * a node answers "try again". A node that the table leaves out keeps its link for a while as long as that works: during
- * a partition each side leaves the other out, and the client may well reach both.
+ * The slot map is fetched from the nodes periodically, when a connection is made or lost, and after a
+ * retryable error. A node missing from the map keeps its link for a while if the link works: in a network
+ * partition each side omits the other, and the client may reach both.
  */
 
 import { ErrorReply, type PushReply } from '../src/resp/value.ts';
@@ -22,20 +22,22 @@ export interface DirectoryOptions {
 }
 
 export interface DirectoryEvents {
-  /** There is a node to send to, or a better one than before. */
+  /**
+   * Called when a connection becomes ready or the slot map is refreshed, so waiting calls can be dispatched.
+   */
   available(): void;
-  /** A link could not be made, for a reason that will not pass by itself. */
+  /** Called when a handshake fails with a permanent error, such as a wrong password. */
   refused(code: string, reason: string): void;
-  /** A node said something that is no reply. */
+  /** Called for an out-of-band RESP3 push message. */
   pushed(message: PushReply): void;
-  /** A connection is gone, and with it what its node was to tell. */
+  /** Called when a ready connection closes. Push messages may have been lost with it. */
   lost(): void;
 }
 
 const checkIntervalMs = 100;
-/** Two questions for the table lie at least so far apart. */
+/** Minimum interval between two fetches of the slot map. */
 const refreshPauseMs = 200;
-/** A link that works is kept for so long after the table has left its node out. */
+/** How long a working link is kept after its node disappears from the slot map. */
 const absentMsMax = 60_000;
 const linksMax = 1024;
 const refusals = new Set(['WRONGPASS', 'NOAUTH', 'NOPROTO', 'NOPERM']);
@@ -43,16 +45,16 @@ const refusals = new Set(['WRONGPASS', 'NOAUTH', 'NOPROTO', 'NOPERM']);
 export class Directory {
   topology: Topology | undefined;
   policies: Policies | undefined;
-  /** All links, in no order that means anything. */
+  /** All links, in arbitrary order. */
   links: readonly Link[] = [];
-  /** Why each node could not be reached last, for messages. */
+  /** The last error of each node, for error messages. */
   readonly problems: Map<string, string> = new Map();
   readonly #options: DirectoryOptions;
   readonly #events: DirectoryEvents;
   readonly #emitter: Emitter;
   readonly #tally: Tally;
   readonly #links: Map<string, Link> = new Map();
-  /** Links of which no more is asked, until what is under way on them has ended. */
+  /** Links that get no new requests and are closed once their in-flight requests finish. */
   readonly #retiring: Set<Link> = new Set();
   readonly #absentSince: Map<string, number> = new Map();
   readonly #checkTimer: NodeJS.Timeout;
@@ -81,7 +83,7 @@ export class Directory {
     return false;
   }
 
-  /** Asks for the table soon. */
+  /** Schedules a rate-limited fetch of the slot map. */
   refresh(): void {
     if (this.#closed || this.#isRefreshing || this.#refreshTimer !== undefined) return;
     const waitMs = Math.max(0, this.#refreshedAt + refreshPauseMs - performance.now());
@@ -156,12 +158,15 @@ export class Directory {
       this.problems.delete(address);
       this.#retiring.add(link);
     }
-    // All that the table named may have moved away: the seeds are what the owner believes in.
+    // Every node in the slot map may have changed its address, so fall back to the seeds.
     if (!this.hasReady) for (const seed of this.#options.seeds) this.#open(seed);
     if (time - this.#refreshedAt > this.#options.topologyRefreshMs) this.refresh();
   }
 
-  /** Asks some node for its table: not always the same, since one may be cut off from the others. */
+  /**
+   * Fetches the slot map and the policies. The node is chosen at random, because any one node may be
+   * partitioned from the rest.
+   */
   #ask(): void {
     const ready: { link: Link; connection: Connection }[] = [];
     for (const link of this.links) {
@@ -189,11 +194,11 @@ export class Directory {
     if (!this.#asksPolicies) return;
     connection.send(
       new Internal(['DURE.POLICY', 'LIST'], (reply) => {
-        // A node that is starting says so; what is known stays.
+        // A node that is starting replies with an error; keep the known policies.
         if (!(reply instanceof ErrorReply)) this.policies = readPolicies(reply);
         else {
           this.policies ??= readPolicies([]);
-          // Its user may not see them, and would be noted at each question.
+          // The user lacks permission. Stop asking, because the node would log every denial.
           this.#asksPolicies &&= reply.code !== 'NOPERM';
         }
       }),
@@ -209,7 +214,7 @@ export class Directory {
       return;
     }
     if (topology.nodes.length === 0) {
-      // A node that does not know of anybody yet, not even itself.
+      // The node has no topology yet.
       this.refresh();
       return;
     }

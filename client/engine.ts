@@ -1,16 +1,16 @@
 /**
- * The engine: takes operations, finds a node for each, and sends again what may be sent again.
+ * The dispatcher routes each call to a node, retries it when that is safe, and enforces its deadline.
  *
- * A call goes to the best replica of its key that is connected, has not just failed it and is not cooling down
- * (`cooldowns.ts`); without one, to any node; without any, it waits until its deadline.
+ * A call goes to the first replica of its key that is connected, has not just failed it, and is not cooling
+ * down (`cooldowns.ts`). If there is none, it goes to any node. If no node is connected, it waits until its
+ * deadline.
  *
- * What is sent again, and why that is right:
- *
- * - what was surely not sent, at once and free of charge: it burdened nobody;
- * - what a node said it did not do (`NOT_DONE` in `backoff.ts`), on another node, after a wait,
- *   within the budget;
- * - what may have been done (a connection lost after sending, `UNKNOWN`), if the operation is repeatable:
- *   reads always are; for writes see docs/coding/typescript-client.md, "What is sent twice".
+ * Retry rules:
+ * - A request that was never sent is retried at once, without using the retry budget.
+ * - A request that a node rejected without executing it (`RETRYABLE_CODES`) is retried on another node, with
+ *   backoff and within the budget.
+ * - A request with an unknown outcome (connection lost after sending, or `UNKNOWN`) is retried only if the
+ *   operation is repeatable. Reads always are; for writes see docs/coding/typescript-client.md.
  */
 
 import { ErrorReply, type PushReply, type RespValue } from '../src/resp/value.ts';
@@ -32,26 +32,26 @@ import { deadlineMsMax } from './within.ts';
 export interface EngineOptions {
   readonly directory: DirectoryOptions;
   readonly deadlineMs: number;
-  /** Calls under way or waiting; one more is refused. */
+  /** Maximum number of calls in flight or waiting for a node. Further calls are rejected. */
   readonly callsMax: number;
   readonly retryBudget: RetryBudgetOptions;
-  /** In which all keys lie; undefined where each has its own. */
+  /** The slot of all keys in a database other than 0; undefined if keys are hashed individually. */
   readonly slot: number | undefined;
-  /** `any`: nodes are chosen at random, as a client without the table would. */
+  /** `any` picks nodes at random, like a client without a slot map. */
   readonly routing: 'replicas' | 'any';
   readonly random: () => number;
 }
 
-/** Who wants to know what nodes say and do, beside their replies. */
+/** Observer of push messages and connection changes. */
 export interface NodeWatcher {
   pushed?(message: PushReply): void;
-  /** A connection is gone. */
+  /** Called when a ready connection closes. */
   lost?(): void;
-  /** There is a connection, or a better one than before. */
+  /** Called when a connection becomes ready or the slot map is refreshed. */
   available?(): void;
 }
 
-/** How exactly deadlines are kept. */
+/** Granularity of deadline checks. */
 const deadlineTickMs = 10;
 const noNodes: readonly string[] = [];
 
@@ -61,26 +61,26 @@ export class Engine implements CallHost {
   readonly emitter: Emitter = new Emitter();
   readonly tally: Tally = new Tally();
   readonly watchers: NodeWatcher[] = [];
-  /** Commands that wait for something. */
+  /** Blocking commands in progress. */
   readonly #waits: Waits;
   readonly #options: EngineOptions;
   readonly #budget: RetryBudget;
   readonly #directory: Directory;
   readonly #cooldowns: Cooldowns = new Cooldowns();
   readonly #calls: Set<Call<unknown>> = new Set();
-  /** Calls for which there is no node at present. */
+  /** Calls waiting for a connected node. */
   readonly #waiting: Set<Call<unknown>> = new Set();
   #deadlineTimer: NodeJS.Timeout | undefined;
   #refusal: DureError | undefined;
   #closed = false;
-  /** A connection had no room for the call that is being dispatched. */
+  /** Set if a connection was too full to accept the call being dispatched. */
   #isFull = false;
-  /** Told once when the last call under way has ended. */
+  /** Called when the last in-flight call settles during `close`. */
   #idle: (() => void) | undefined;
 
   constructor(options: EngineOptions) {
     this.#options = options;
-    // Answered well before a connection is given up as silent.
+    // Each attempt must time out well before its connection would be closed as silent.
     this.#waits = new Waits(Math.min(1000, options.directory.link.limits.silenceMsMax * 0.4));
     this.#budget = new RetryBudget(options.retryBudget);
     this.#directory = new Directory(options.directory, this.emitter, this.tally, {
@@ -95,12 +95,12 @@ export class Engine implements CallHost {
     });
   }
 
-  /** Of a call that brings none of its own. */
+  /** Default deadline of a call. */
   get deadlineMs(): number {
     return this.#options.deadlineMs;
   }
 
-  /** Whether the cluster's policy of a key is a strict one, as far as is known. */
+  /** True if all keys are in one slot, as in a database other than 0. */
   get isOneSlot(): boolean {
     return this.#options.slot !== undefined;
   }
@@ -113,7 +113,7 @@ export class Engine implements CallHost {
     return this.#calls.size;
   }
 
-  /** Resolves when a node is connected, and the table and the policies are known. */
+  /** Resolves once a node is connected and the slot map and policies are known. */
   async connected(): Promise<void> {
     const deadline = now() + this.#options.deadlineMs;
     const directory = this.#directory;
@@ -124,7 +124,7 @@ export class Engine implements CallHost {
     }
   }
 
-  /** Makes a call. The promise is rejected with a `DureError`, and with nothing else. */
+  /** Executes an operation. The promise rejects only with a `DureError`. */
   call<T>(operation: Operation<T>, options: CallOptions | undefined): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       const outcome = operation.isWrite ? 'fail' : 'none';
@@ -157,7 +157,7 @@ export class Engine implements CallHost {
     });
   }
 
-  /** No new calls; those under way have `graceMs` to end. */
+  /** Rejects new calls, gives in-flight calls `graceMs` to finish, and closes all connections. */
   async close(graceMs: number): Promise<void> {
     if (!this.#closed) {
       this.#closed = true;
@@ -177,7 +177,7 @@ export class Engine implements CallHost {
     this.#directory.close();
   }
 
-  // What calls report.
+  // `CallHost` implementation.
 
   replied(call: Call<unknown>, reply: RespValue): void {
     if (reply instanceof ErrorReply) {
@@ -203,7 +203,7 @@ export class Engine implements CallHost {
     call.lastProblem = `connection to ${node} lost: ${reason}`;
     call.tried.push(node);
     if (!sent) {
-      // It costs nobody anything: the attempt does not count.
+      // The request was never sent, so the attempt does not count.
       call.attempts -= 1;
       this.#dispatch(call);
     } else if (call.operation.isWrite && !call.operation.isRepeatable) {
@@ -233,7 +233,7 @@ export class Engine implements CallHost {
     this.#again(call, code, text, false);
   }
 
-  /** Sends a call once more, if attempts, budget and deadline allow it. */
+  /** Retries a call if its attempt limit and the retry budget allow, and fails it otherwise. */
   #again(call: Call<unknown>, code: string, message: string, isAtOnce: boolean): void {
     if (call.attempts >= this.#budget.attemptsMax) {
       call.fail(code, true, `${message} (after ${call.attempts} attempts)`);
@@ -254,14 +254,14 @@ export class Engine implements CallHost {
     else setTimeout(() => this.#dispatch(call), delayMs);
   }
 
-  /** Hands a call to a connection, or lets it wait. */
+  /** Queues a call on a connection, or parks it until a node is available. */
   #dispatch(call: Call<unknown>): void {
     if (call.settled) return;
     this.#waiting.delete(call);
     this.#isFull = false;
     if (this.#sendToFresh(call)) return;
     if (call.tried.length > 0) {
-      // All that can be reached have failed it once: the round begins anew.
+      // The call has failed on every reachable node, so start over.
       call.tried.length = 0;
       if (this.#sendToFresh(call)) return;
     }
@@ -270,7 +270,7 @@ export class Engine implements CallHost {
     } else this.#waiting.add(call);
   }
 
-  /** Tries the nodes that have not failed the call: those that are cooling down last. */
+  /** Tries the nodes on which the call has not failed yet, those that are cooling down last. */
   #sendToFresh(call: Call<unknown>): boolean {
     if (this.#cooldowns.isEmpty) return this.#sendToAny(call, undefined);
     const time = now();
@@ -280,7 +280,7 @@ export class Engine implements CallHost {
     );
   }
 
-  /** Tries replicas in their order, then any node. */
+  /** Tries the replicas in preference order, then any node. */
   #sendToAny(call: Call<unknown>, isWanted: ((node: string) => boolean) | undefined): boolean {
     const { slot: own } = call.operation;
     const slot = own < 0 ? own : (this.#options.slot ?? own);
@@ -306,7 +306,7 @@ export class Engine implements CallHost {
     if (link === undefined || call.tried.includes(link.address)) return false;
     const connection = link.connection();
     if (connection === undefined) return false;
-    // Before it is sent, since the connection may break while it takes the call.
+    // Set before sending, because the connection may break inside `send`.
     call.node = link.address;
     if (!connection.send(call)) {
       this.#isFull = true;
@@ -322,13 +322,13 @@ export class Engine implements CallHost {
     for (const watcher of this.watchers) watcher.available?.();
   }
 
-  /** Some connection that is ready, as long as there is one. */
+  /** Returns a random ready connection, if there is one. */
   connection(): Connection | undefined {
     const ready = this.#directory.links.flatMap((link) => link.connection() ?? []);
     return ready[Math.floor(this.#options.random() * ready.length)];
   }
 
-  /** Carries out a command that waits: see `Store.wait`. */
+  /** Executes a blocking command. See `Store.wait`. */
   async wait(
     prefix: Prefix,
     command: WaitingCommand,
@@ -354,7 +354,10 @@ export class Engine implements CallHost {
     }
   }
 
-  /** A node to wait at: a replica of the slot if there is one, and none that refused something just now. */
+  /**
+   * Picks the link for a blocking command. Prefers nodes that are not cooling down, and among them a replica
+   * of the slot.
+   */
   #linkFor(slot: number): Link | undefined {
     const { topology, links } = this.#directory;
     const reached = links.filter(({ isReady }) => isReady);
@@ -367,7 +370,7 @@ export class Engine implements CallHost {
     return choice[Math.floor(this.#options.random() * choice.length)];
   }
 
-  /** A node said that it cannot do something now. */
+  /** Starts a cooldown for a node that returned a retryable error, and refreshes the slot map. */
   #refusedAt(node: string): void {
     this.#cooldowns.refused(node, now());
     this.#directory.refresh();
@@ -383,7 +386,7 @@ export class Engine implements CallHost {
     if (problems.size === 0) {
       return new DureError('unreachable', 'none', true, `${what} within the deadline (no answer yet)`);
     }
-    // What the system says ends with the address, which stands before it already.
+    // System error messages end with the address, which the line already starts with.
     const lines = [...problems].map(([node, problem]) => `${node}: ${problem.replace(` ${node}`, '')}`);
     const why = `${lines.slice(0, 8).join('; ')}); are the nodes up, and are these their Redis ports?`;
     return new DureError('unreachable', 'none', true, `${what} within the deadline (${why}`);

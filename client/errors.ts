@@ -1,6 +1,6 @@
 /**
- * The one error class of the client: why a call failed (`code`), whether it may have been applied all the same
- * (`outcome`), and whether to make it again (`retryable`).
+ * The client's error class. It reports why a call failed (`code`), whether a write may have been applied
+ * anyway (`outcome`), and whether the call is safe to retry (`retryable`).
  */
 
 import type { Outcome } from '../src/base/errors.ts';
@@ -8,48 +8,52 @@ import type { Outcome } from '../src/base/errors.ts';
 export type { Outcome } from '../src/base/errors.ts';
 
 /**
- * Codes in small letters are the client's own; codes in capitals are the first word of a node's error
- * (`TRYAGAIN`, `UNKNOWN`, `SIBLINGS`, `WRONGTYPE`, …; docs/reference/commands.md).
+ * Error codes raised by the client itself, all in lower case. An upper-case `code` is the prefix of a server
+ * error, such as `TRYAGAIN`, `UNKNOWN`, `SIBLINGS` or `WRONGTYPE` (see docs/reference/commands.md).
  */
 export type ClientErrorCode =
-  /** The deadline of the call passed. */
+  /** The call's deadline passed. */
   | 'deadline-exceeded'
-  /** The signal of the call was aborted. */
+  /** The call's signal was aborted. */
   | 'aborted'
   /** The client was closed. */
   | 'closed'
-  /** The client has as many calls under way, or waiting for a node, as it allows; nothing was sent. */
+  /** A limit on pending calls or buffered data was reached; the request was not sent. */
   | 'overloaded'
   /** The connection was lost after the request was sent. */
   | 'connection-lost'
   /** No node could be reached in time. */
   | 'unreachable'
-  /** The codec failed on a value. */
+  /** The codec threw while encoding or decoding a value. */
   | 'codec'
-  /** The resolver failed on siblings. */
+  /** The resolver threw while merging siblings. */
   | 'merge'
-  /** A key was not as a transaction expects; nothing was written. */
+  /** A precondition of a transaction did not hold; nothing was written. */
   | 'precondition-failed'
-  /** Another held the lock for as long as the call waited. */
+  /** The lock was held by another holder for the whole wait. */
   | 'locked'
-  /** A lock is not held any more: its signal is aborted with this. */
+  /** The lock is no longer held. Used as the abort reason of `Lock.signal`. */
   | 'lock-lost'
-  /** A node answered with something that the client does not understand. */
+  /** A node sent a reply that the client cannot parse. */
   | 'protocol'
-  /** An argument or option that cannot be used. */
+  /** An argument or option is invalid. */
   | 'invalid';
 
-/** What a call fails with, always. */
+/** The error that every failed call rejects with. Check `outcome` before you retry a write. */
 export class DureError extends Error {
   override readonly name = 'DureError';
-  /** A `ClientErrorCode`, or the first word of a node's error. */
+  /** A `ClientErrorCode`, or the prefix of a server error such as `TRYAGAIN`. */
   readonly code: string;
   /**
-   * `fail`: the write was not applied and never will be. `unknown`: it may have been, or may be later;
-   * read the key to know. `none`: nothing was asked to be written.
+   * What happened to the data:
+   * - `fail`: the write was not applied and never will be.
+   * - `unknown`: the write may have been applied, or may be applied later. Read the key to find out.
+   * - `none`: no write was attempted.
    */
   readonly outcome: Outcome;
-  /** Whether the same call may succeed later without doing harm: never true when `outcome` is `unknown`. */
+  /**
+   * True if the same call is safe to retry and may succeed later. Always false when `outcome` is `unknown`.
+   */
   readonly retryable: boolean;
 
   constructor(
@@ -66,7 +70,7 @@ export class DureError extends Error {
   }
 }
 
-/** An argument or option that cannot be used. */
+/** Returns the error for an invalid argument or option. */
 export function invalid(message: string): DureError {
   return new DureError('invalid', 'none', false, message);
 }

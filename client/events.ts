@@ -1,17 +1,20 @@
 /**
- * What a client (or an embedded node) tells its owner: a typed list of listeners an event. A listener that throws
- * harms neither the client nor the other listeners: its error surfaces as an uncaught one.
+ * A typed event emitter for clients and embedded nodes. An exception thrown by a listener is rethrown as an
+ * uncaught exception in a microtask, so it affects neither the client nor other listeners.
  */
 
-/** The events of a client and what comes with them. */
+/** The events of a client and their payloads. `node` is always `host:port`. */
 export interface ClientEvents {
-  /** A connection to a node is ready. `node` is `host:port`, here and below. */
+  /** A connection to a node is ready. */
   connected: { readonly node: string };
-  /** A connection to a node was lost or given up. */
+  /** A connection to a node was lost, or closed by the client after a timeout. */
   disconnected: { readonly node: string; readonly reason: string };
-  /** The table of slots changed; `nodes` are those that serve some. */
+  /** The slot map was first fetched or has changed. `nodes` lists the nodes that serve at least one slot. */
   topology: { readonly nodes: readonly string[] };
-  /** A call is made again: for the `attempt`-th time (2 is the first repetition), after `delayMs`. */
+  /**
+   * A call will be retried after `delayMs`. `attempt` is the number of the coming attempt: 2 for the first
+   * retry.
+   */
   retry: { readonly attempt: number; readonly code: string; readonly node: string; readonly delayMs: number };
 }
 
@@ -20,7 +23,7 @@ export type Listener<E> = (event: E) => void;
 export class Emitter<Events = ClientEvents> {
   readonly #listeners: Map<keyof Events, Set<Listener<never>>> = new Map();
 
-  /** @returns a function that takes the listener off again. */
+  /** Adds a listener and returns a function that removes it. */
   on<K extends keyof Events>(name: K, listener: Listener<Events[K]>): () => void {
     const listeners = this.#listeners.get(name) ?? new Set();
     this.#listeners.set(name, listeners);

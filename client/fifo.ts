@@ -1,6 +1,6 @@
 /**
- * A queue in a ring of slots: first in, first out, without moving what is behind. Used for the requests
- * under way on a connection, whose replies come in the same order.
+ * A FIFO queue on a growable ring buffer, with O(1) `shift`. It holds a connection's in-flight requests,
+ * whose replies arrive in order.
  */
 
 export class Fifo<T> {
@@ -14,7 +14,7 @@ export class Fifo<T> {
     this.length += 1;
   }
 
-  /** The oldest item, which leaves the queue; undefined when it is empty. */
+  /** Removes and returns the oldest item, or undefined if the queue is empty. */
   shift(): T | undefined {
     if (this.length === 0) return undefined;
     const item = this.#items[this.#head];

@@ -1,5 +1,6 @@
 /**
- * Hashes: values under names, each read and written by itself. A type says which fields there are:
+ * Typed Redis hashes. Each field is read and written individually, and the type parameter declares the
+ * fields:
  *
  * ```ts
  * const cart = client.hash<{ owner: string; items: number }>('cart:7');
@@ -11,10 +12,10 @@ import { byteString } from '../src/base/bytes.ts';
 import { type ChangeOptions, Collection, listOf, nameOf, numberOf, type ReadOptions } from './collection.ts';
 import { invalid } from './errors.ts';
 
-/** Names of the fields of a hash. */
+/** The field names of a hash of type `F`. */
 export type FieldOf<F extends object> = Extract<keyof F, string>;
 
-/** Names of those that hold numbers. */
+/** The names of the fields of `F` that can hold numbers. */
 export type NumberFieldOf<F extends object> = {
   [K in FieldOf<F>]: NonNullable<F[K]> extends number | bigint ? K : unknown extends F[K] ? K : never;
 }[FieldOf<F>];
@@ -26,12 +27,12 @@ export class Hash<F extends object> extends Collection<F[FieldOf<F>]> {
     return numberOf(await this.read(['HLEN', this.key], options));
   }
 
-  /** The value of a field; undefined if there is none. */
+  /** Returns the value of a field, or undefined if it does not exist (HGET). */
   async get<K extends FieldOf<F>>(field: K, options?: ReadOptions): Promise<F[K] | undefined> {
     return this.decode(await this.read(['HGET', this.key, field], options)) as F[K] | undefined;
   }
 
-  /** Those of some fields that are there. */
+  /** Returns the given fields, omitting those that do not exist (HMGET). */
   async getMany<K extends FieldOf<F>>(
     fields: readonly K[],
     options?: ReadOptions,
@@ -41,7 +42,7 @@ export class Hash<F extends object> extends Collection<F[FieldOf<F>]> {
     return this.#objectOf(fields.map((field, at) => [field, values[at]])) as Partial<Pick<F, K>>;
   }
 
-  /** All fields that are there. */
+  /** Returns all fields and their values (HGETALL). */
   async getAll(options?: ReadOptions): Promise<Partial<F>> {
     const pairs = listOf(await this.read(['HGETALL', this.key], options)).map(listOf);
     return this.#objectOf(pairs.map(([name, value]) => [nameOf(name), value])) as Partial<F>;
@@ -52,7 +53,7 @@ export class Hash<F extends object> extends Collection<F[FieldOf<F>]> {
     return Object.fromEntries(there.map(([name, value]) => [name, this.decode(value)]));
   }
 
-  /** The names of the fields that are there, in the order of their bytes. */
+  /** Returns the field names in byte order (HKEYS). */
   async fields(options?: ReadOptions): Promise<FieldOf<F>[]> {
     return listOf(await this.read(['HKEYS', this.key], options)).map(nameOf) as FieldOf<F>[];
   }
@@ -61,7 +62,7 @@ export class Hash<F extends object> extends Collection<F[FieldOf<F>]> {
     return numberOf(await this.read(['HEXISTS', this.key, field], options)) === 1;
   }
 
-  /** Sets a field, or several as a whole. Others stay as they are. */
+  /** Sets one field, or several atomically (HSET). Other fields are unchanged. */
   set<K extends FieldOf<F>>(field: K, value: F[K], options?: ChangeOptions): Promise<void>;
   set(fields: Partial<F>, options?: ChangeOptions): Promise<void>;
   async set(
@@ -77,16 +78,20 @@ export class Hash<F extends object> extends Collection<F[FieldOf<F>]> {
     await this.change(['HSET', this.key, ...words], true, options);
   }
 
-  /** Sets a field that is not there. @returns whether it did */
+  /**
+   * Sets a field only if it does not exist (HSETNX).
+   * @returns true if the field was set
+   */
   async setIfAbsent<K extends FieldOf<F>>(field: K, value: F[K], options?: ChangeOptions): Promise<boolean> {
     const words = ['HSETNX', this.key, field, this.encode(value)];
     return numberOf(await this.change(words, false, options)) === 1;
   }
 
   /**
-   * Adds to a number, 0 where there is none. A `bigint` stands for a whole number of 64 bits, and gives the exact sum.
-   *
-   * @throws DureError `ERR` for a field that holds something else
+   * Adds `by` (default 1) to a numeric field, treating a missing field as 0. Pass a `bigint` for exact 64-bit
+   * integer arithmetic (HINCRBY); a `number` uses HINCRBYFLOAT.
+   * @returns the new value
+   * @throws DureError `ERR` if the field does not hold a number
    */
   increment(field: NumberFieldOf<F>, by?: number, options?: ChangeOptions): Promise<number>;
   increment(field: NumberFieldOf<F>, by: bigint, options?: ChangeOptions): Promise<bigint>;
@@ -104,12 +109,18 @@ export class Hash<F extends object> extends Collection<F[FieldOf<F>]> {
     return Number(byteString(sum as Uint8Array));
   }
 
-  /** Removes a field. @returns whether it was there */
+  /**
+   * Removes a field (HDEL).
+   * @returns true if it existed
+   */
   async delete(field: FieldOf<F>, options?: ChangeOptions): Promise<boolean> {
     return (await this.deleteMany([field], options)) === 1;
   }
 
-  /** Removes fields. @returns how many were there */
+  /**
+   * Removes fields (HDEL).
+   * @returns the number of fields that existed
+   */
   async deleteMany(fields: readonly FieldOf<F>[], options?: ChangeOptions): Promise<number> {
     if (fields.length === 0) return 0;
     return numberOf(await this.change(['HDEL', this.key, ...fields], true, options));

@@ -1,6 +1,6 @@
 /**
- * `dure/client`: a client for Dure in TypeScript, without native code and without dependencies. Everything a
- * program needs is exported here; docs/coding/typescript-client.md tells how to use it.
+ * `dure/client`: the TypeScript client for Dure. It has no native code and no dependencies. This file exports
+ * the whole public API; docs/coding/typescript-client.md is the guide.
  */
 
 export type { RetryBudgetOptions } from './backoff.ts';

@@ -1,7 +1,7 @@
 /**
- * A command that waits at a node. Nodes answer in order, so it has a connection of its own for that time, which its link lends. It waits for
- * a second at most and is then sent again: so a node that froze is noticed as on any other connection, and who waits moves on when nodes
- * come and go.
+ * One attempt of a blocking command. Replies arrive in order, so the command borrows a dedicated connection
+ * from the link. It blocks for at most a second and is then reissued. A frozen node is thus detected as on
+ * any other connection, and the wait follows membership changes.
  */
 
 import { ErrorReply, NULL_ARRAY, type RespValue } from '../src/resp/value.ts';
@@ -11,15 +11,15 @@ import { DureError } from './errors.ts';
 import type { Link } from './link.ts';
 import type { WaitHand } from './waits.ts';
 
-/** What became of a request: its reply, or why there is none. */
+/** The reply to a request, or the reason why there is none. */
 type Answer =
   | { readonly reply: RespValue }
   | { readonly reply?: undefined; readonly isSent: boolean; readonly reason: string };
 
 /**
- * Carries it out at one node.
- * @returns null if nothing came in its time
- * @throws DureError `retryable` if another node or another time may do
+ * Executes a blocking command on one node.
+ * @returns null on timeout
+ * @throws DureError with `retryable` set if a later attempt or another node may succeed
  */
 export async function waitAt(
   link: Link,
@@ -46,7 +46,7 @@ export async function waitAt(
   throw new DureError(code, code === 'UNKNOWN' ? 'unknown' : outcome, NOT_DONE.has(code), text);
 }
 
-/** Sends a request that may wait, and has the node end its wait when the hand is stopped. */
+/** Sends a blocking command. Stopping `handle` sends CLIENT UNBLOCK on another connection. */
 function ask(link: Link, connection: Connection, words: readonly Word[], hand: WaitHand): Promise<Answer> {
   return new Promise((resolve) => {
     let isStopped = false;

@@ -1,6 +1,4 @@
-/**
- * The connections to one node, dialled again after a loss: at first soon, then less and less often.
- */
+/** The connection pool for one node. A lost connection is redialled with exponential backoff. */
 
 import type { PushReply } from '../src/resp/value.ts';
 import { fullJitterMs } from './backoff.ts';
@@ -16,7 +14,7 @@ import { splitAddress } from './topology.ts';
 
 export interface LinkEvents {
   ready(link: Link): void;
-  /** A connection that was ready is gone, or one could not be made. */
+  /** Called when a ready connection closes or a connection attempt fails. */
   lost(link: Link, reason: string, code: string | undefined, wasReady: boolean): void;
   pushed(message: PushReply): void;
 }
@@ -26,14 +24,14 @@ export interface LinkOptions {
   readonly handshake: Handshake;
   readonly limits: ConnectionLimits;
   readonly connections: number;
-  /** Whether the node is to tell when what was read is old. */
+  /** Whether to enable CLIENT TRACKING, so that the node sends invalidation messages. */
   readonly isTracking: boolean;
   readonly random: () => number;
 }
 
 const redialBaseMs = 20;
 const redialLimitMs = 2000;
-/** Connections that are kept for the next who has to wait. */
+/** Maximum number of idle connections kept for blocking commands. */
 const idleMax = 16;
 
 export class Link {
@@ -45,10 +43,10 @@ export class Link {
   readonly #events: LinkEvents;
   readonly #ready: Connection[] = [];
   readonly #all: Set<Connection> = new Set();
-  /** Lent connections that were given back. */
+  /** Dedicated connections that were released and can be reused. */
   readonly #idle: Connection[] = [];
   readonly #timers: Set<NodeJS.Timeout> = new Set();
-  /** Dials in a row that came to nothing. */
+  /** Number of consecutive failed connection attempts. */
   #failures = 0;
   #closed = false;
 
@@ -62,7 +60,7 @@ export class Link {
     for (let i = 0; i < options.connections; i++) this.#dial();
   }
 
-  /** The ready connection with the least under way. */
+  /** Returns the least loaded ready connection. */
   connection(): Connection | undefined {
     const ready = this.#ready;
     let best = ready[0];
@@ -74,7 +72,7 @@ export class Link {
     return this.#ready.length > 0;
   }
 
-  /** Requests on all its connections. */
+  /** Number of pending requests on all connections. */
   get load(): number {
     let load = 0;
     for (const connection of this.#all) load += connection.load;
@@ -93,9 +91,9 @@ export class Link {
   }
 
   /**
-   * A connection for one request at a time, which may wait at the node: on a shared one all others would wait behind it. To be given
-   * back with `giveBack`, if it is still there.
-   * @returns undefined if none can be made
+   * Returns a dedicated connection for a blocking command, which would stall all other requests on a shared
+   * one. Return it with `release`.
+   * @returns undefined if the connection fails
    */
   lend(): Promise<Connection | undefined> {
     const idle = this.#idle.pop();
@@ -135,7 +133,8 @@ export class Link {
     this.#connect({
       ready: (made) => {
         this.#failures = 0;
-        // Before anything is read; a node of an older release does not know it.
+        // Enable tracking before any read. The reply is ignored, because older releases do not know the
+        // command.
         if (this.#options.isTracking) made.send(new Internal(['CLIENT', 'TRACKING', 'ON'], () => {}));
         this.#ready.push(made);
         this.#events.ready(this);

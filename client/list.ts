@@ -1,6 +1,6 @@
 /**
- * Lists: values in an order, with methods named as those of an array. `take` waits for a value, and `move` takes one so that it is not
- * lost with who took it.
+ * Typed Redis lists, with methods named after those of `Array`. `take` is a blocking pop. `move` transfers an
+ * element to another list, so that it survives a crash of its consumer.
  */
 
 import {
@@ -18,20 +18,23 @@ import type { Word } from './connection.ts';
 import { invalid } from './errors.ts';
 import { checkNames, MOVE_NAMES, TAKE_NAMES } from './names.ts';
 
-/** An end of a list. */
+/** An end of a list: `start` is the head (LEFT in Redis), `end` the tail (RIGHT). */
 export type ListEnd = 'start' | 'end';
 
 export interface TakeOptions extends WaitOptions {
-  /** Default `start`. */
+  /** The end to pop from. Default `start`. */
   readonly from?: ListEnd | undefined;
 }
 
 export interface MoveOptions extends WaitOptions {
-  /** Where it is taken. Default `start`. */
+  /** The end of this list to pop from. Default `start`. */
   readonly from?: ListEnd | undefined;
-  /** Where it is put. Default `end`. */
+  /** The end of the destination list to push to. Default `end`. */
   readonly to?: ListEnd | undefined;
-  /** How long to wait for a value, milliseconds; Infinity for ever. Default 0: not at all. */
+  /**
+   * Maximum time to block while the list is empty, in milliseconds; `Infinity` blocks indefinitely. Default
+   * 0: do not block.
+   */
   readonly waitMs?: number | undefined;
 }
 
@@ -49,40 +52,50 @@ export class List<T> extends Collection<T> {
     return numberOf(await this.read(['LLEN', this.key], options));
   }
 
-  /** Adds a value at the end. @returns how many there are then */
+  /**
+   * Appends a value (RPUSH).
+   * @returns the new length
+   */
   push(value: T, options?: ChangeOptions): Promise<number> {
     return this.pushMany([value], options);
   }
 
-  /** Adds values at the end, all of them or none. */
+  /**
+   * Appends several values atomically (RPUSH).
+   * @returns the new length
+   */
   async pushMany(values: readonly T[], options?: ChangeOptions): Promise<number> {
     if (values.length === 0) return this.size(options);
     const words = ['RPUSH', this.key, ...values.map((value) => this.encode(value))];
     return numberOf(await this.change(words, false, options));
   }
 
-  /** Adds a value at the start. @returns how many there are then */
+  /**
+   * Prepends a value (LPUSH).
+   * @returns the new length
+   */
   async unshift(value: T, options?: ChangeOptions): Promise<number> {
     return numberOf(await this.change(['LPUSH', this.key, this.encode(value)], false, options));
   }
 
-  /** Takes the last value; undefined if there is none. */
+  /** Removes and returns the last value, or undefined if the list is empty (RPOP). */
   async pop(options?: ChangeOptions): Promise<T | undefined> {
     return this.decodeTaken(await this.change(['RPOP', this.key], false, options));
   }
 
-  /** Takes the first value; undefined if there is none. */
+  /** Removes and returns the first value, or undefined if the list is empty (LPOP). */
   async shift(options?: ChangeOptions): Promise<T | undefined> {
     return this.decodeTaken(await this.change(['LPOP', this.key], false, options));
   }
 
   /**
-   * Takes the first value, and waits for one if there is none, also while nodes come and go. Of all who wait, wherever they are, one
-   * gets it.
+   * Removes and returns the first value (see `from`), blocking while the list is empty (BLPOP, BRPOP). The
+   * wait survives node failures and membership changes. Each value goes to only one of the waiting consumers
+   * in the cluster.
    *
-   * From then on this program alone knows it: a value whose answer is lost with a node is gone. `move` loses none.
-   *
-   * @returns undefined if nothing came in time
+   * Delivery is at most once: if the reply is lost in a node failure, the value is lost. Use `move` if that
+   * is not acceptable.
+   * @returns undefined on timeout
    */
   async take(options: TakeOptions = {}): Promise<T | undefined> {
     checkNames(options, TAKE_NAMES);
@@ -92,17 +105,16 @@ export class List<T> extends Collection<T> {
     return this.decodeTaken(listOf(reply)[1]);
   }
 
-  /** Takes one value after the other, as `take` does, until the signal is aborted or the loop is left. */
+  /** Yields values from repeated calls to `take`, until `signal` is aborted or the loop exits. */
   takeAll(options: Omit<TakeOptions, 'waitMs'> = {}): AsyncGenerator<T, void, undefined> {
     return untilAborted(options.signal, () => this.take({ ...options, waitMs: Infinity }));
   }
 
   /**
-   * Takes a value and puts it into another list, as a whole: it is in one of them at any time. Both lie in one slot, as those whose
-   * names have a common `{tag}` do.
-   *
-   * @returns the value; undefined if there is none, or none came in time
-   * @throws DureError with outcome `unknown` if the answer was lost: the value may be in the other list
+   * Atomically moves a value from this list to `other` (LMOVE, BLMOVE), so it is always in exactly one of
+   * them. Both keys must be in one hash slot; give them a common `{tag}`.
+   * @returns the value, or undefined if the list is empty or the wait timed out
+   * @throws DureError with outcome `unknown` if the reply was lost; the value may have been moved
    */
   async move(other: List<T>, options: MoveOptions = {}): Promise<T | undefined> {
     checkNames(options, MOVE_NAMES);
@@ -117,12 +129,18 @@ export class List<T> extends Collection<T> {
     }
   }
 
-  /** The value at an index, from 0; below 0 it counts from the end. */
+  /**
+   * Returns the value at a zero-based index, or undefined if it is out of range (LINDEX). A negative index
+   * counts from the end.
+   */
   async at(index: number, options?: ReadOptions): Promise<T | undefined> {
     return this.decode(await this.read(['LINDEX', this.key, wholeText('an index', index)], options));
   }
 
-  /** The values from one index to before another, all if none is said; below 0 they count from the end. */
+  /**
+   * Returns the values from index `from` up to but excluding `to`, by default all of them (LRANGE). Negative
+   * indexes count from the end.
+   */
   async slice(from = 0, to?: number, options?: ReadOptions): Promise<T[]> {
     const [first, end] = [
       wholeText('an index', from),
@@ -133,23 +151,32 @@ export class List<T> extends Collection<T> {
     return this.decodeAll(await this.read(['LRANGE', this.key, first, String(last)], options));
   }
 
-  /** The first index of a value that the codec writes the same; -1 if there is none. */
+  /** Returns the index of the first element with the same encoding as `value`, or -1 (LPOS). */
   async indexOf(value: T, options?: ReadOptions): Promise<number> {
     const reply = await this.read(['LPOS', this.key, this.encode(value)], options);
     return reply === null ? -1 : numberOf(reply);
   }
 
-  /** Replaces the value at an index. @throws DureError `ERR` if there is none */
+  /**
+   * Replaces the value at an index (LSET).
+   * @throws DureError `ERR` if the index is out of range
+   */
   async set(index: number, value: T, options?: ChangeOptions): Promise<void> {
     await this.change(['LSET', this.key, wholeText('an index', index), this.encode(value)], true, options);
   }
 
-  /** Removes all values that the codec writes the same. @returns how many there were */
+  /**
+   * Removes all elements with the same encoding as `value` (LREM).
+   * @returns the number of elements removed
+   */
   async remove(value: T, options?: ChangeOptions): Promise<number> {
     return numberOf(await this.change(['LREM', this.key, '0', this.encode(value)], true, options));
   }
 
-  /** Keeps what `slice` would give, and removes the rest: the last hundred with -100. */
+  /**
+   * Keeps the elements that `slice(from, to)` would return and removes the rest (LTRIM). `trim(-100)` keeps
+   * the last 100.
+   */
   async trim(from: number, to?: number, options?: ChangeOptions): Promise<void> {
     const first = wholeText('an index', from);
     if (to === 0) return this.clear(options);

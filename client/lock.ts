@@ -1,17 +1,18 @@
 /**
- * Locks: a name that one program of a cluster holds at a time.
+ * Distributed locks with leases and fencing tokens.
  *
- * The lock is a key with a random token and a time to live, which its holder renews; beside it a counter grows with each
- * holder. All that is done to them are transactions (`transaction.ts`), each of which says that it is to be linearizable: a
- * lock holds whatever the policy of its key's prefix says.
+ * A lock is a key that holds a random token and has a TTL, which the holder renews. A second key counts
+ * acquisitions and provides the fencing token. Every operation is a transaction (`transaction.ts`) that
+ * requests linearizability, so a lock is safe under any policy of its key's prefix.
  *
  * ```
- * lock:{name}         ABSENT → SET token, PEXPIRE        VALUE token → PEXPIRE | DEL
- * lock:{name}:fence            INCRBY 1
+ *   lock:{name}         ABSENT → SET token, PEXPIRE        VALUE token → PEXPIRE | DEL
+ *   lock:{name}:fence            INCRBY 1
  * ```
  *
- * A holder that was paused cannot know that its time is up before it goes on. So what the lock protects must refuse who
- * comes with a smaller number than another did (Kleppmann, "How to do distributed locking", 2016).
+ * A paused holder may resume without knowing that its lease has expired. The protected resource must
+ * therefore reject a fencing token lower than one it has seen (Kleppmann, "How to do distributed locking",
+ * 2016).
  */
 
 import { utf8Text } from '../src/base/bytes.ts';
@@ -25,41 +26,50 @@ import { deadlineMsMax } from './within.ts';
 
 export interface LockOptions {
   /**
-   * How long the lock outlives a holder that does not renew it any more, milliseconds, from 100. A holder that lives renews it
-   * three times as often. Default 10,000.
+   * Lease duration in milliseconds, at least 100. The holder renews the lease automatically every third of
+   * this time; if it stops, the lock expires. Default 10,000.
    */
   readonly ttlMs?: number | undefined;
-  /** How long to wait for a lock that another holds; 0: not at all. Default: the deadline of calls. */
+  /**
+   * Maximum time to wait for a lock that is held, in milliseconds. 0 tries once. Default: the `deadlineMs` of
+   * the client or node.
+   */
   readonly waitMs?: number | undefined;
-  /** Ends the wait. */
+  /** Cancels the wait. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Each request on a lock goes by this, not by the policy of its key. */
+/** The consistency of every lock operation. It overrides the policy of the key. */
 const linearizable: Prefix = ['PC/EC', 'LWW', 'TTL=0'];
 /**
- * The cluster keeps a lock so much longer than its holder counts on it, milliseconds: the clocks of its nodes may differ by
- * that (`limits.clockOffsetMaxMs`).
+ * The key outlives the holder's lease by this margin, because node clocks may differ by that much
+ * (`limits.clockOffsetMaxMs`).
  */
 const clockOffsetMs = 500;
 const ttlMsLeast = 100;
 const pollBaseMs = 10;
 const pollLimitMs = 250;
 
-/** What locks need of their store. */
+/** The part of `Store` that locks use. */
 type LockStore = Pick<Store, 'deadlineMs' | 'transact'>;
 
 const now = (): number => performance.now();
 
-/** A lock that is held. `await using lock = await client.lock('name')` releases it at the end of the block. */
+/**
+ * A held lock, renewed in the background. `await using lock = await client.lock('name')` releases it at the
+ * end of the block.
+ */
 export class Lock {
   readonly name: string;
-  /** Greater than that of every holder before. */
+  /**
+   * The fencing token: greater than that of every previous holder. Pass it to the protected resource, which
+   * should reject lower tokens than the highest it has seen.
+   */
   readonly fence: number;
   readonly #store: LockStore;
   readonly #claim: Claim;
   readonly #lost: AbortController = new AbortController();
-  /** Until then nobody else has it. */
+  /** End of the lease on the monotonic clock. No other holder can acquire the lock before then. */
   #heldUntil: number;
   #isReleased = false;
   #renewal: NodeJS.Timeout | undefined;
@@ -76,14 +86,17 @@ export class Lock {
     this.#watchEnd();
   }
 
-  /** Aborted when the lock is lost: it could not be renewed in time. What it protects must not be touched any more. */
+  /**
+   * Aborted with `lock-lost` when the lease cannot be renewed in time or the key was removed. Stop using the
+   * protected resource when it fires.
+   */
   get signal(): AbortSignal {
     return this.#lost.signal;
   }
 
   /**
-   * Gives the lock up, if it is still held.
-   * @throws DureError if the cluster could not be told in time: then the lock ends by itself
+   * Releases the lock if it is still held.
+   * @throws DureError if the cluster cannot be reached in time; the lock then expires on its own
    */
   async release(): Promise<void> {
     if (this.#isReleased) return;
@@ -146,7 +159,7 @@ export class Lock {
   }
 }
 
-/** What a program puts in the place of a lock. */
+/** The key, token and lease duration of one acquisition. */
 interface Claim {
   readonly key: string;
   readonly token: string;
@@ -167,9 +180,9 @@ function whole(name: string, value: number, min: number): number {
 }
 
 /**
- * Waits for a lock.
- * @param prefix of the space
- * @throws DureError `locked` when another held it all the time
+ * Acquires a lock, polling with backoff while it is held.
+ * @param prefix the key prefix of the space
+ * @throws DureError `locked` if it was held for the whole wait
  */
 export async function acquireLock(
   store: LockStore,
@@ -186,7 +199,7 @@ export async function acquireLock(
   }
   const claim: Claim = { key, token: crypto.randomUUID(), ttlMs };
   const until = now() + waitMs;
-  /** An attempt of which nothing was heard may have taken the lock. */
+  /** An attempt with an unknown outcome may have acquired the lock. */
   let mayBeOurs = false;
   for (let round = 0; ; round++) {
     const sentAt = now();
@@ -196,7 +209,7 @@ export async function acquireLock(
     try {
       let fence = mayBeOurs ? await takeBack(store, claim, limits) : undefined;
       fence ??= await take(store, claim, limits);
-      // An answer that came too late is worth nothing: the lock may be gone.
+      // Ignore a late reply: the lease may already have expired.
       if (fence !== undefined && now() < sentAt + ttlMs) {
         return new Lock(store, name, claim, fence, sentAt + ttlMs);
       }
@@ -208,7 +221,7 @@ export async function acquireLock(
     const isFinal = problem !== undefined && !problem.retryable && problem.outcome !== 'unknown';
     const pauseMs = fullJitterMs(round, pollBaseMs, pollLimitMs, Math.random);
     if (isFinal || problem?.code === 'aborted' || now() + pauseMs >= until) {
-      // Nobody would hold it, and others would wait for its end.
+      // Release it in case it was acquired, or others would have to wait for it to expire.
       if (mayBeOurs) void giveBack(store, claim).catch(() => {});
       throw problem ?? locked(name, waitMs);
     }
@@ -216,7 +229,7 @@ export async function acquireLock(
   }
 }
 
-/** @returns the number of this holder; undefined if there is another */
+/** Tries to acquire the lock. Returns the fencing token, or undefined if the lock is held. */
 async function take(
   store: LockStore,
   { key, token, ttlMs }: Claim,
@@ -232,7 +245,10 @@ async function take(
   return failed.length > 0 ? undefined : Number(results[3]);
 }
 
-/** The lock, if an earlier attempt took it: while our token is there, the number beside it is ours too. */
+/**
+ * Renews the lock if an earlier attempt acquired it, and returns the fencing token. The counter cannot change
+ * while the key holds our token.
+ */
 async function takeBack(
   store: LockStore,
   { key, token, ttlMs }: Claim,
@@ -247,7 +263,7 @@ async function takeBack(
   return failed.length > 0 ? undefined : Number(utf8Text(results[2] as Uint8Array));
 }
 
-/** Done twice it does no harm: the second time finds another token, or none. */
+/** Deletes the key if it holds our token. Idempotent: a retry finds another token or none. */
 async function giveBack(store: LockStore, { key, token }: Claim, deadlineMs?: number): Promise<void> {
   const steps: readonly RawStep[] = [
     { key, word: 'VALUE', argument: token },
@@ -261,7 +277,7 @@ function locked(name: string, waitMs: number): DureError {
   return new DureError('locked', 'fail', true, `another holds the lock \`${name}\`${words}`);
 }
 
-/** Waits, unless the signal is aborted: that is found out by the next call. */
+/** Sleeps for `ms` or until `signal` is aborted. The next call reports the abort. */
 function pause(ms: number, signal: AbortSignal | undefined): Promise<void> {
   return new Promise((resolve) => {
     const end = (): void => {

@@ -1,19 +1,19 @@
-/** What a client counts, and how long its calls took: a percentile is at most an eighth too high. */
+/** Client counters and call latencies. Percentiles overestimate by at most 12.5%. */
 
 import { Histogram } from '../src/base/histogram.ts';
 
-/** A count of latencies by size, in milliseconds over one in microseconds. */
+/** A latency histogram that takes and reports milliseconds, and stores microseconds. */
 export class LatencyHistogram {
   readonly #counts: Histogram = new Histogram();
   #maxMs = 0;
 
   record(latencyMs: number): void {
-    // Upwards: what is told of it is never too low.
+    // Round up, so that percentiles are never underestimated.
     this.#counts.record(Math.ceil(latencyMs * 1000));
     if (latencyMs > this.#maxMs) this.#maxMs = latencyMs;
   }
 
-  /** Milliseconds that a share of at least `share` (0 to 1) of the latencies does not exceed; 0 of none. */
+  /** Returns the latency at quantile `share` (0 to 1) in milliseconds, or 0 if there are no samples. */
   quantileMs(share: number): number {
     return Math.min(this.#counts.percentile(share) / 1000, this.#maxMs);
   }
@@ -37,27 +37,27 @@ export interface LatencySummary {
   readonly maxMs: number;
 }
 
-/** Counts since the client was made. */
+/** Client metrics. Counters are cumulative since the client was created. */
 export interface ClientMetrics {
-  /** Calls that were made to nodes (one for each operation, repetitions not counted). */
+  /** Calls that went to the cluster: one per operation, not counting retries. */
   readonly requests: number;
-  /** Calls that failed, by whatever. */
+  /** Calls that failed, for any reason. */
   readonly failures: number;
-  /** Times that a call was sent again. */
+  /** Retries sent. */
   readonly retries: number;
-  /** Repetitions that were wanted and not made, because the budget was used up. */
+  /** Retries skipped because the retry budget was exhausted. */
   readonly retriesRefused: number;
-  /** Requests on a key that went straight to a replica of it: no node had to pass them on. */
+  /** Requests sent directly to a replica of their key, with no forwarding hop. */
   readonly hopsSaved: number;
-  /** Requests on a key that went to a node that, as far as is known, is no replica of it. */
+  /** Requests sent to a node that, according to the slot map, is not a replica of their key. */
   readonly hopsTaken: number;
   readonly nearHits: number;
   readonly nearMisses: number;
-  /** Gets that were answered by another get of the same key that was under way. */
+  /** Gets that were coalesced with an in-flight get of the same key. */
   readonly nearShared: number;
   readonly nearEntries: number;
   readonly nearBytes: number;
-  /** Siblings that were merged and written back, and writings back that failed. */
+  /** Merged siblings that were written back. `mergesFailed` counts the write-backs that failed. */
   readonly mergesWritten: number;
   readonly mergesFailed: number;
   readonly connectionsMade: number;
@@ -67,7 +67,7 @@ export interface ClientMetrics {
   readonly latency: LatencySummary;
 }
 
-/** The counters behind `ClientMetrics`. */
+/** The mutable counters behind `ClientMetrics`. */
 export class Tally {
   requests = 0;
   failures = 0;

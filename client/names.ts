@@ -1,12 +1,12 @@
 /**
- * Names of options, checked when the program runs. TypeScript does so only where an object is written out in the call,
- * and plain JavaScript never: an option that nobody reads would be passed over, and `{ ttl: 5 }` store a value for
- * ever.
+ * Run-time validation of option names. TypeScript checks for excess properties only in object literals, and
+ * JavaScript never does. Without this check a misspelled option would be ignored, and `{ ttl: 5 }` would
+ * store a value forever.
  */
 
 import { invalid } from './errors.ts';
 
-/** Names that may be said, of something that is called so in errors. */
+/** The valid option names of a method, and what error messages call that method. */
 export interface Names {
   readonly of: string;
   readonly known: ReadonlySet<string>;
@@ -16,7 +16,7 @@ function names(of: string, ...known: readonly string[]): Names {
   return { of, known: new Set(known) };
 }
 
-// One list for all calls: that a get is told a time to live does no harm, and an update hands on what it was told.
+// All calls share one list: a TTL is harmless on a get, and `update` passes its options on to `put`.
 const call = ['signal', 'deadlineMs', 'consistency', 'merge', 'fresh', 'context', 'ttlMs', 'repeat'];
 
 export const CALL_NAMES: Names = names('a call', ...call);
@@ -87,7 +87,10 @@ export const SCRIPT_NAMES: Names = names(
 export const BUDGET_NAMES: Names = names('retryBudget', 'share', 'reserve', 'attemptsMax');
 export const NEAR_CACHE_NAMES: Names = names('nearCache', ...['entriesMax', 'bytesMax', 'ttlMs', 'tracking']);
 
-/** @throws DureError `invalid` for a name that is not known, or what has no names at all */
+/**
+ * Validates the option names in `given`.
+ * @throws DureError `invalid` for an unknown name, or if `given` is not an object
+ */
 export function checkNames(given: object | undefined, { of, known }: Names): void {
   if (given === undefined) return;
   if (given === null || typeof given !== 'object') throw invalid(`${of} takes an object with options`);

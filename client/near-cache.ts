@@ -1,42 +1,44 @@
 /**
- * The near cache: values in the memory of the program, for a short time.
+ * The near cache: an in-process LRU cache of values, bounded by entry count and by bytes.
  *
- * Nodes tell when what was read is old (`CLIENT TRACKING`); a read that is on its way then leaves no entry, and when a
- * connection is lost all go. Writes through this client drop the entry before and after they are sent.
+ * Nodes send invalidation messages (`CLIENT TRACKING`). A read that overlaps an invalidation is not cached,
+ * and a lost connection clears the cache. A write through this client invalidates its key both before it is
+ * sent and after it completes.
  *
- * Whatever is heard or not, an entry is dropped when it is as old as the TTL, counted from the moment at which the read that
- * brought it was sent: what it says was current at some moment less than the TTL ago, by a clock that never jumps.
- *
- * The least recently used entries make room for new ones, by count and by bytes.
+ * Even if an invalidation is missed, staleness is bounded by the TTL. An entry's age is measured on the
+ * monotonic clock from the moment its read was sent.
  */
 
 export interface NearCacheOptions {
-  /** Values kept at most; that a key has none counts as one. */
+  /** Maximum number of entries. A cached absence of a key counts as one. */
   readonly entriesMax: number;
-  /** Bytes of keys and values, roughly. A larger value is not kept. */
+  /** Approximate maximum size of all keys and values, in bytes. A larger value is not cached. */
   readonly bytesMax: number;
-  /** How old what is served may be, milliseconds. Default 60,000. */
+  /**
+   * Maximum age of a cached value, in milliseconds. It bounds staleness if an invalidation is missed. Default
+   * 60,000.
+   */
   readonly ttlMs?: number | undefined;
-  /** Whether nodes are to tell of changes. Default: yes. */
+  /** Whether nodes send invalidation messages when cached keys change. Default true. */
   readonly tracking?: boolean | undefined;
 }
 
 const ttlMsDefault = 60_000;
 
 interface Entry {
-  /** Null: there is no value. */
+  /** Null if the key does not exist. */
   readonly value: Uint8Array | null;
   readonly askedAt: number;
   readonly bytes: number;
 }
 
-/** A read on its way that may leave an entry. */
+/** An in-flight read whose result may be cached. */
 export interface PendingRead {
   readonly key: string;
   readonly askedAt: number;
-  /** Others may wait for it. */
+  /** The result, if other reads may share it. */
   readonly answer: Promise<Uint8Array | null> | undefined;
-  /** A write overlaps it: what it brings is not kept, and nobody joins it. */
+  /** True if a write overlapped the read. Its result is then neither cached nor shared with later reads. */
   isSpoilt: boolean;
 }
 
@@ -46,12 +48,12 @@ export class NearCache {
   readonly #options: NearCacheOptions;
   readonly #ttlMs: number;
   readonly #now: () => number;
-  /** In the order of their last use. */
+  /** In LRU order, least recently used first. */
   readonly #entries: Map<string, Entry> = new Map();
   readonly #pending: Map<string, PendingRead[]> = new Map();
   #bytes = 0;
 
-  /** @param now monotonic milliseconds */
+  /** @param now returns milliseconds on the monotonic clock */
   constructor(options: NearCacheOptions, now: () => number) {
     this.#options = options;
     this.#ttlMs = options.ttlMs ?? ttlMsDefault;
@@ -66,7 +68,10 @@ export class NearCache {
     return this.#bytes;
   }
 
-  /** What is kept of a key: bytes that must not be changed, null for no value, undefined for no entry. */
+  /**
+   * Returns the cached bytes (do not modify them), null if the key is cached as absent, or undefined on a
+   * miss.
+   */
   get(key: string): Uint8Array | null | undefined {
     const entry = this.#entries.get(key);
     if (entry === undefined) return undefined;
@@ -79,7 +84,10 @@ export class NearCache {
     return entry.value;
   }
 
-  /** A read that is on its way, recent enough that what it brings is not older than the TTL for one who asks now. */
+  /**
+   * Returns the result of an in-flight read of the key that is still valid and was sent less than the TTL
+   * ago.
+   */
   shared(key: string): Promise<Uint8Array | null> | undefined {
     const time = this.#now();
     return this.#pending.get(key)?.find(({ askedAt, isSpoilt, answer }) => {
@@ -87,7 +95,7 @@ export class NearCache {
     })?.answer;
   }
 
-  /** A read sets out now. Ends with `finish`. */
+  /** Registers a read that starts now. Must be followed by `finish`. */
   begin(key: string, ask?: () => Promise<Uint8Array | null>): PendingRead {
     const read: PendingRead = { key, askedAt: this.#now(), answer: ask?.(), isSpoilt: false };
     const list = this.#pending.get(key);
@@ -96,7 +104,7 @@ export class NearCache {
     return read;
   }
 
-  /** A read is back, with `value`, or undefined if it failed or has nothing to keep. */
+  /** Completes a read and caches `value`. Pass undefined if the read failed or must not be cached. */
   finish(read: PendingRead, value: Uint8Array | null | undefined): void {
     const { key, askedAt } = read;
     const list = this.#pending.get(key)!;
@@ -111,7 +119,7 @@ export class NearCache {
     const bytes = key.length * 2 + (value?.length ?? 0) + entryBytes;
     const { entriesMax, bytesMax } = this.#options;
     if (bytes > bytesMax || entriesMax < 1 || this.#now() - askedAt >= this.#ttlMs) return;
-    // A copy: the bytes that came are part of a larger buffer.
+    // Copy the bytes, which are a view into a larger receive buffer.
     this.#entries.set(key, { value: value === null ? null : new Uint8Array(value), askedAt, bytes });
     this.#bytes += bytes;
     for (const [oldest, entry] of this.#entries) {
@@ -120,14 +128,14 @@ export class NearCache {
     }
   }
 
-  /** The key is being written, or was. */
+  /** Drops the entry of a key and invalidates its in-flight reads. */
   invalidate(key: string): void {
     const entry = this.#entries.get(key);
     if (entry !== undefined) this.#drop(key, entry);
     for (const read of this.#pending.get(key) ?? []) read.isSpoilt = true;
   }
 
-  /** Any key may have been written. */
+  /** Drops all entries and invalidates all in-flight reads. */
   clear(): void {
     this.#entries.clear();
     this.#bytes = 0;

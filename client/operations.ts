@@ -1,7 +1,4 @@
-/**
- * Operations on keys as commands: which words are sent for a get, a put and a delete, and how their
- * answers are read. No state, no waiting.
- */
+/** Stateless builders that turn key operations into commands and parse their replies. */
 
 import { utf8Text } from '../src/base/bytes.ts';
 import { MapReply, type RespValue } from '../src/resp/value.ts';
@@ -10,16 +7,19 @@ import type { Word } from './connection.ts';
 import { DureError, invalid } from './errors.ts';
 import { slotOfText } from './topology.ts';
 
-/** Opaque bytes that say what a read has seen of one key; hand it back with the write that replaces just that. */
+/**
+ * An opaque causal context that identifies the versions of a key that a read saw. Pass it to a write to
+ * replace exactly those versions.
+ */
 export type Context = Uint8Array;
 
-/** All values of a key, as bytes, and the context. */
+/** All sibling values of a key, undecoded, and their causal context. */
 export interface RawVersions {
   readonly values: readonly Uint8Array[];
   readonly context: Context;
 }
 
-/** Words before a command that set the consistency of it alone; empty for none. */
+/** The `DURE.WITH` arguments that override the consistency of one command. Empty for no override. */
 export type Prefix = readonly string[];
 
 function unexpected(command: string): DureError {
@@ -70,7 +70,7 @@ function readVersions(reply: RespValue): RawVersions {
   let values: readonly RespValue[] | undefined;
   for (const [name, value] of reply.pairs) {
     const text = name instanceof Uint8Array ? utf8Text(name) : '';
-    // A copy: the bytes that came are part of a larger buffer, and a context is kept.
+    // Copy the context: callers keep it, and it is a view into a larger receive buffer.
     if (text === 'context' && value instanceof Uint8Array) context = new Uint8Array(value);
     if (text === 'values' && Array.isArray(value)) values = value as readonly RespValue[];
   }
@@ -117,7 +117,10 @@ export function deleteOperation(
   return write(prefix, key, words, isRepeatable, readNothing);
 }
 
-/** @param key the first of a script; undefined if it has none: any node will do then */
+/**
+ * Returns the operation for a script command.
+ * @param key the script's first key; if undefined, any node can run it
+ */
 export function scriptOperation(
   prefix: Prefix,
   key: string | undefined,
@@ -133,13 +136,13 @@ export function scriptOperation(
   };
 }
 
-/** A command on keys of one slot, as Redis has it. */
+/** A Redis command on keys of one slot. */
 export interface RawCommand {
-  /** Its first key. */
+  /** The first key, used for routing. */
   readonly key: string;
   readonly words: readonly Word[];
   readonly isWrite: boolean;
-  /** Whether it may be carried out again although it may have been already. */
+  /** True if it may be retried even when an earlier attempt may have been applied. */
   readonly isRepeatable: boolean;
 }
 
@@ -154,24 +157,24 @@ export function commandOperation(prefix: Prefix, command: RawCommand): Operation
   };
 }
 
-/** A command that waits at its node until there is something for it. */
+/** A blocking command, such as BLPOP. */
 export interface WaitingCommand {
   readonly key: string;
   readonly isWrite: boolean;
-  /** Its words, given how long it may wait, milliseconds: a whole number above 0. */
+  /** Returns the command's arguments for a timeout, which is a positive integer of milliseconds. */
   wordsFor(timeoutMs: number): readonly Word[];
 }
 
-/** Answered by the number of subscriptions that the message was handed to. */
+/** Returns a PUBLISH operation. Its result is the number of subscriptions that received the message. */
 export function publishOperation(channel: string, message: Uint8Array): Operation<number> {
   const words = ['PUBLISH', channel, message];
   return { words, slot: -1, isWrite: true, isRepeatable: false, read: Number };
 }
 
-/** Any answer that is no error. */
+/** Accepts any non-error reply. */
 function readNothing(): void {}
 
-/** A step of DURE.TRANSACT (docs/reference/commands.md): what is expected of a key, or done to it. */
+/** A step of DURE.TRANSACT (docs/reference/commands.md): a precondition on a key, or an operation on it. */
 export interface RawStep {
   readonly key: string;
   readonly word:
@@ -189,13 +192,18 @@ export interface RawStep {
 }
 
 export interface RawTransacted {
-  /** Places of the steps that found something else, or could not be done; then nothing was written. */
+  /** Indexes of the steps that failed. If there are any, nothing was written. */
   readonly failed: readonly number[];
-  /** One a step: the value of a GET, the sum of an INCRBY, else null. */
+  /**
+   * One result per step: the value for GET, the new value for INCRBY, the reply for COMMAND, otherwise null.
+   */
   readonly results: readonly (Uint8Array | number | null)[];
 }
 
-/** @param steps at least one, on keys of one slot */
+/**
+ * Returns a DURE.TRANSACT operation.
+ * @param steps at least one, all on keys of one slot
+ */
 export function transactOperation(
   prefix: Prefix,
   steps: readonly RawStep[],
@@ -218,7 +226,7 @@ function readTransacted(reply: RespValue): RawTransacted {
 }
 
 export interface ScanPage {
-  /** Where to go on; `0` at the end. */
+  /** The cursor of the next page; `0` when the scan is complete. */
   readonly cursor: string;
   readonly keys: readonly string[];
 }
@@ -246,7 +254,7 @@ function readScanPage(reply: RespValue): ScanPage {
   };
 }
 
-/** A pattern of SCAN for all keys that begin with `prefix`. */
+/** Returns a SCAN pattern that matches all keys that start with `prefix`. */
 export function prefixPattern(prefix: string): string {
   return `${prefix.replace(/[\\*?[\]]/g, '\\$&')}*`;
 }

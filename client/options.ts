@@ -1,6 +1,6 @@
 /**
- * What a client is told when it is made, and what holds when it is told nothing. The table in
- * docs/coding/typescript-client.md is in the same order.
+ * The options of `connect`, with their defaults and validation. The table in docs/coding/typescript-client.md
+ * lists them in the same order.
  */
 
 import { REPLY_LIMITS_DEFAULT } from '../src/resp/reply-parser.ts';
@@ -20,61 +20,73 @@ import { deadlineMsMax } from './within.ts';
 
 export interface ConnectOptions<T> {
   /**
-   * Some nodes of the cluster, as `host:port` of their Redis ports; the others are found through them. Or as URLs, which say user,
-   * password, TLS and database too: `redis://user:password@host:port/3`.
+   * Seed nodes, as `host:port` of their Redis ports. The client discovers the other nodes through them. A URL
+   * such as `redis://user:password@host:port/3` (`rediss://` for TLS) also sets the user, password and
+   * database.
    */
   readonly nodes: readonly string[];
-  /** Whose rights the client has. Default: `default`. */
+  /** The ACL user to authenticate as. Default `default`. */
   readonly user?: string | undefined;
-  /** If the cluster asks for one. */
+  /** The user's password, if the cluster requires one. */
   readonly password?: string | undefined;
   /**
-   * Connect by TLS: `true`, or what Node.js takes for it, such as `{ ca }` for an authority of your own and `{ cert, key }` where
-   * the nodes ask for a certificate. Default: plain text.
+   * Enables TLS. Pass `true`, or options for `tls.connect`: `{ ca }` for a private certificate authority,
+   * `{ cert, key }` if the nodes require a client certificate. Default: no TLS.
    */
   readonly tls?: boolean | TlsOptions | undefined;
-  /** From 0 to 15, as in Redis. Default 0. */
+  /** The database number, from 0 to 15 as in Redis. Default 0. */
   readonly database?: number | undefined;
-  /** Default: JSON. */
+  /** Encodes and decodes values. Default: JSON. */
   readonly codec?: Codec<T> | undefined;
-  /** Of the keys that belong to no space of their own; see `SpaceOptions`. */
+  /** Merges siblings for calls made directly on the client. Spaces do not inherit it; see `SpaceOptions`. */
   readonly merge?: Resolver<T> | undefined;
-  /** Said on each connection: of all operations that say nothing else. Default: the policy of the key's prefix. */
+  /**
+   * The consistency of all operations, unless a space or a call overrides it. Default: the policy of the
+   * key's prefix.
+   */
   readonly consistency?: Consistency | undefined;
   /**
-   * Whether a put or delete is sent again when it is unknown whether it was applied. Default: yes, unless it is
-   * under a strict consistency.
+   * Whether to retry a put or delete whose outcome is unknown. Default: true, except under a strict quorum.
    */
   readonly repeatWrites?: boolean | undefined;
-  /** Of a call, all attempts together, milliseconds. Default 5000. */
+  /** Default time limit for a call, including retries, in milliseconds. Default 5000. */
   readonly deadlineMs?: number | undefined;
   readonly retryBudget?: RetryBudgetOptions | undefined;
-  /** Default: none. */
+  /** Enables an in-process cache for `get`. Default: disabled. */
   readonly nearCache?: NearCacheOptions | undefined;
-  /** `any`: to a random node, as behind a load balancer. Default `replicas`. */
+  /**
+   * `replicas` sends each request to a replica of its key. `any` sends it to a random node, as a load
+   * balancer would. Default `replicas`.
+   */
   readonly routing?: 'replicas' | 'any' | undefined;
-  /** Default 1. */
+  /** Number of shared connections to each node, from 1 to 64. Default 1. */
   readonly connectionsPerNode?: number | undefined;
-  /** Calls under way or waiting for a node; more are refused. Default 16,384. */
+  /**
+   * Maximum number of calls in flight or waiting for a node. Further calls fail with `overloaded`. Default
+   * 16,384.
+   */
   readonly callsMax?: number | undefined;
-  /** Requests on one connection that have no reply yet; more are refused. Default 8192. */
+  /**
+   * Maximum number of unanswered requests per connection. When all connections are full, calls fail with
+   * `overloaded`. Default 8192.
+   */
   readonly inFlightMax?: number | undefined;
-  /** Bytes that wait to be written on one connection. Default 32 MiB. */
+  /** Maximum number of bytes queued for writing per connection. Default 32 MiB. */
   readonly outboxBytesMax?: number | undefined;
-  /** Milliseconds to connect and greet. Default 2000. */
+  /** Time limit for connecting and completing the handshake, in milliseconds. Default 2000. */
   readonly connectTimeoutMs?: number | undefined;
-  /** An idle connection is pinged after so many milliseconds. Default 2000. */
+  /** Idle time after which a connection is pinged, in milliseconds. Default 2000. */
   readonly pingIntervalMs?: number | undefined;
   /**
-   * A connection that owes replies and was silent for so many milliseconds is given up. Longer than the
-   * deadline of a request in the nodes (`limits.requestTimeoutMs`, 1000). Default 2500.
+   * A connection is closed if replies are due and nothing arrives for this many milliseconds. Keep it above
+   * the nodes' request timeout (`limits.requestTimeoutMs`, 1000 by default). Default 2500.
    */
   readonly silenceMsMax?: number | undefined;
-  /** Milliseconds between two questions for the table of slots. Default 5000. */
+  /** Interval between periodic refreshes of the slot map, in milliseconds. Default 5000. */
   readonly topologyRefreshMs?: number | undefined;
-  /** Shown in CLIENT LIST. Default `dure-client`. */
+  /** The connection name shown by CLIENT LIST. Default `dure-client`. */
   readonly clientName?: string | undefined;
-  /** For tests: how connections are made, and chance (0 to 1). */
+  /** For tests: `dial` replaces the transport, and `random` replaces `Math.random`. */
   readonly dial?: Dial | undefined;
   readonly random?: (() => number) | undefined;
 }
@@ -102,7 +114,10 @@ function handshakeOf<T>(options: ConnectOptions<T>): Handshake {
   return handshake;
 }
 
-/** @throws DureError `invalid` for nonsense */
+/**
+ * Validates the retry budget and applies defaults.
+ * @throws DureError `invalid`
+ */
 export function retryBudgetOf(budget: RetryBudgetOptions = {}): RetryBudgetOptions {
   checkNames(budget, BUDGET_NAMES);
   const { share = 0.1, reserve = 1000, attemptsMax = 8 } = budget;
@@ -114,7 +129,10 @@ export function retryBudgetOf(budget: RetryBudgetOptions = {}): RetryBudgetOptio
   };
 }
 
-/** @throws DureError `invalid` for nonsense */
+/**
+ * Validates the near cache options.
+ * @throws DureError `invalid`
+ */
 export function checkNearCache(options: NearCacheOptions): NearCacheOptions {
   checkNames(options, NEAR_CACHE_NAMES);
   whole('nearCache.entriesMax', options.entriesMax, 1, 2 ** 24);
@@ -123,10 +141,6 @@ export function checkNearCache(options: NearCacheOptions): NearCacheOptions {
   return options;
 }
 
-/**
- * All options, checked and filled up.
- * @throws DureError `invalid`
- */
 function dialOf(tls: boolean | TlsOptions | undefined): Dial {
   return tls === undefined || tls === false ? dialTcp : dialTls(tls === true ? {} : tls);
 }

@@ -1,9 +1,9 @@
 /**
- * The policies of the cluster as far as a client must know them: which keys are under a strict one. A write of unknown
- * outcome is not sent twice there, and the near cache does not keep them.
+ * The client's copy of the cluster's policies, reduced to which prefixes use a strict quorum. For those keys,
+ * a write with an unknown outcome is not retried, and reads bypass the near cache.
  *
- * They are asked for with the table of slots and as old as that. Nodes that have no such command, or do not allow it,
- * count as having no strict policy.
+ * Policies are refreshed with the slot map. If the nodes lack or deny the command, no prefix is considered
+ * strict.
  */
 
 import { utf8Text } from '../src/base/bytes.ts';
@@ -14,11 +14,11 @@ interface Rule {
   readonly isStrict: boolean;
 }
 
-/** More is not from a node of ours. */
+/** Sanity limit: a Dure node never sends more rules. */
 const rulesMax = 65_536;
 
 export class Policies {
-  /** Longest first. */
+  /** Sorted by prefix length, longest first. */
   readonly #rules: readonly Rule[];
   readonly #hasStrict: boolean;
 
@@ -27,14 +27,14 @@ export class Policies {
     this.#hasStrict = rules.some(({ isStrict }) => isStrict);
   }
 
-  /** Whether the policy of a key counts its own replicas only. */
+  /** Returns true if the key's policy uses a strict quorum. */
   isStrict(key: string): boolean {
     if (!this.#hasStrict) return false;
     return this.#rules.find(({ prefix }) => key.startsWith(prefix))?.isStrict === true;
   }
 }
 
-/** Reads the answer to `DURE.POLICY LIST`. What is not understood is not strict. */
+/** Parses the reply to `DURE.POLICY LIST`. Anything unrecognized counts as not strict. */
 export function readPolicies(reply: RespValue): Policies {
   if (!Array.isArray(reply) || reply.length > rulesMax) return new Policies([]);
   const rules: Rule[] = [];
@@ -42,7 +42,7 @@ export function readPolicies(reply: RespValue): Policies {
     if (!(entry instanceof MapReply)) continue;
     const fields = new Map(entry.pairs.map(([name, value]) => [textOf(name), textOf(value)]));
     const prefix = fields.get('prefix');
-    // `PC/EC`, or `R=1 W=3 STRICT`.
+    // Matches `PC/EC` or `R=1 W=3 STRICT`, for example.
     if (prefix !== undefined)
       rules.push({ prefix, isStrict: /^PC\/|\bSTRICT\b/.test(fields.get('policy') ?? '') });
   }

@@ -1,4 +1,4 @@
-/** The store of a client: each operation becomes a command, and the engine finds a node for it. */
+/** The client's `Store`: turns each operation into a command and passes it to the `Dispatcher`. */
 
 import type { RespValue } from '../src/resp/value.ts';
 import type { CallOptions } from './call.ts';
@@ -55,7 +55,7 @@ export class RemoteStore implements Store {
       return await this.#engine.call(getOperation(prefix, key), options);
     } catch (error) {
       if (!(error instanceof DureError) || error.code !== 'WRONGTYPE') throw error;
-      // A collection, which is told as a value in JSON.
+      // The key holds a collection, which DURE.GET returns as JSON.
       return (await this.getVersions(prefix, key, limits())).values[0] ?? null;
     }
   }

@@ -1,4 +1,7 @@
-/** What makes one value of siblings. */
+/** Application-level conflict resolution for siblings. */
 
-/** Makes one value of several that were written concurrently (two at least). It must not lose any of them. */
+/**
+ * Merges siblings (two or more values that were written concurrently) into one value. The result replaces all
+ * of them, so it must preserve the updates of each.
+ */
 export type Resolver<T> = (values: readonly T[]) => T;

@@ -1,5 +1,5 @@
 /**
- * Scripts as a program declares them: once, with the number of their keys and the type of what they answer.
+ * Typed Lua scripts. A script is declared once, with its number of keys and its result type:
  *
  * ```ts
  * const take = defineScript({ lua: "return redis.call('DECRBY', KEYS[1], ARGV[1])", keys: 1, read: Number });
@@ -21,25 +21,25 @@ import type { Consistency } from './consistency.ts';
 import { DureError, invalid } from './errors.ts';
 import { checkNames, SCRIPT_NAMES } from './names.ts';
 
-/** What a script answered; text in UTF-8. */
+/** The reply of a script. Strings are decoded as UTF-8. */
 export type ScriptReply = null | boolean | number | string | readonly ScriptReply[];
 
-/** As many names as a script has keys. */
+/** A tuple of exactly `K` key names. */
 export type Keys<K extends number> = number extends K ? readonly string[] : KeysOf<K, readonly []>;
 type KeysOf<K extends number, Found extends readonly string[]> = Found['length'] extends K
   ? Found
   : KeysOf<K, readonly [...Found, string]>;
 
 export interface ScriptDefinition<K extends number, R> {
-  /** The script; or leave it out and name a function. */
+  /** The Lua source. Give either this or `function`. */
   readonly lua?: string;
-  /** A function that was loaded by FUNCTION LOAD. */
+  /** The name of a function loaded with FUNCTION LOAD. Give either this or `lua`. */
   readonly function?: string;
-  /** How many keys it is given. They lie in one slot, as those with a common `{tag}` do. */
+  /** The number of keys that the script takes. They must be in one hash slot; give them a common `{tag}`. */
   readonly keys: K;
-  /** Makes the answer what the program wants. Default: as it is. */
+  /** Converts the reply to the result of `run`. Default: the reply is returned unchanged. */
   readonly read?: (reply: ScriptReply) => R;
-  /** It may not write, and is repeated as reads are. Default: no. */
+  /** Declares that the script does not write, so it is retried like a read. Default false. */
   readonly isReadOnly?: boolean;
 }
 
@@ -49,14 +49,14 @@ export interface RunOptions extends CallOptions {
 
 export type ScriptArgument = string | number | Uint8Array;
 
-/** Use `defineScript`. */
+/** A declared script or function, to pass to `run`. Create one with `defineScript`. */
 export class Script<K extends number, R> {
   readonly keyCount: K;
   readonly isReadOnly: boolean;
-  /** Undefined for a function. */
+  /** The Lua source; undefined for a function. */
   readonly lua: Uint8Array | undefined;
   readonly functionName: string;
-  /** Its source was sent to a cluster. */
+  /** True once the source has been sent to a cluster, so that EVALSHA is tried first. */
   isSent = false;
   readonly #read: ((reply: ScriptReply) => R) | undefined;
   #sha: Promise<string> | undefined;
@@ -69,7 +69,7 @@ export class Script<K extends number, R> {
     this.#read = read;
   }
 
-  /** SHA-1 of the source, by which nodes know it. */
+  /** The SHA-1 digest of the source, as used by EVALSHA. */
   get sha(): Promise<string> {
     this.#sha ??= crypto.subtle.digest('SHA-1', new Uint8Array(this.lua ?? [])).then((hash) => {
       return Array.from(new Uint8Array(hash), (byte) => byte.toString(16).padStart(2, '0')).join('');
@@ -77,14 +77,20 @@ export class Script<K extends number, R> {
     return this.#sha;
   }
 
-  /** The keys that it is given. @throws DureError `invalid` for another number of them */
+  /**
+   * Validates the keys of a call and returns them.
+   * @throws DureError `invalid` unless `given` is an array of `keyCount` strings
+   */
   keysOf(given: unknown): readonly string[] {
     const isList = Array.isArray(given) && given.every((key) => typeof key === 'string');
     if (isList && given.length === this.keyCount) return given;
     throw invalid(`the script takes a list of ${this.keyCount} keys`);
   }
 
-  /** @throws DureError `codec` if `read` fails */
+  /**
+   * Converts a reply to the script's result type.
+   * @throws DureError `codec` if `read` throws
+   */
   answerOf(reply: RespValue): R {
     const plain = replyOf(reply);
     if (this.#read === undefined) return plain as R;
@@ -98,7 +104,11 @@ export class Script<K extends number, R> {
   }
 }
 
-/** Declares a script. @throws DureError `invalid` */
+/**
+ * Declares a Lua script, or a function loaded with FUNCTION LOAD, for use with `run`. Nothing is sent until
+ * it is first run.
+ * @throws DureError `invalid` for an invalid definition
+ */
 export function defineScript<const K extends number, R = ScriptReply>(
   definition: ScriptDefinition<K, R>,
 ): Script<K, R> {
@@ -110,7 +120,7 @@ export function defineScript<const K extends number, R = ScriptReply>(
   return new Script(definition);
 }
 
-/** Arguments as they are sent. */
+/** Converts script arguments to command arguments. */
 export function argumentsOf(given: readonly ScriptArgument[]): (string | Uint8Array)[] {
   return given.map((each) => (typeof each === 'number' ? String(each) : each));
 }

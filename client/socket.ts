@@ -1,32 +1,35 @@
 /**
- * The only file of the client that knows TCP: a byte pipe to one node. The rest of the client sees the
- * `Pipe` interface, so that tests can put anything behind it.
+ * The TCP and TLS transport. The rest of the client uses only the `Transport` interface, so tests can
+ * substitute their own.
  */
 
 import { connect, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 
-/** What happens on a pipe. `closed` comes once, and last. */
+/** Callbacks of a transport. `closed` is called exactly once, and last. */
 export interface PipeEvents {
   opened(): void;
-  /** The chunk is the receiver's to keep. */
+  /** The receiver takes ownership of `chunk`. */
   data(chunk: Uint8Array): void;
-  /** What was written before has gone to the system, after `write` gave false. */
+  /** Called when the send buffer has drained after `write` returned false. */
   drained(): void;
   closed(reason: string): void;
 }
 
 export interface Pipe {
-  /** Sends bytes that are not changed any more. @returns false while too much waits to be sent. */
+  /**
+   * Sends bytes, which the caller must not modify afterwards.
+   * @returns false if the send buffer is full (backpressure)
+   */
   write(bytes: Uint8Array): boolean;
-  /** Closes at once. */
+  /** Closes the transport immediately. */
   destroy(): void;
 }
 
-/** Opens a pipe. */
+/** Opens a transport to a node. */
 export type Dial = (host: string, port: number, events: PipeEvents) => Pipe;
 
-/** What Node.js takes for a TLS connection: `ca`, `cert`, `key`, … (`tls.connect`). */
+/** Options for Node.js's `tls.connect`, such as `ca`, `cert` and `key`. */
 export type TlsOptions = Omit<ConnectionOptions, 'host' | 'port' | 'path' | 'socket'>;
 
 const kept = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 10_000 } as const;

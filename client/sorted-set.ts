@@ -1,5 +1,5 @@
 /**
- * Sorted sets: values that each have a score, told in the order of their scores: the best ten, what is due by now, the next by priority.
+ * Typed Redis sorted sets: unique members ordered by score, for leaderboards, schedules and priority queues.
  */
 
 import {
@@ -17,34 +17,34 @@ import type { Word } from './connection.ts';
 import { invalid } from './errors.ts';
 import { checkNames, RANGE_NAMES, TAKE_RANKED_NAMES } from './names.ts';
 
-/** A value and its score, as HTTP shows them. */
+/** A member and its score, in the same shape as in the HTTP API. */
 export interface Scored<T> {
   readonly member: T;
   readonly score: number;
 }
 
-/** From the lowest score on, or from the highest. */
+/** Sort direction: `lowest` is ascending by score, `highest` descending. */
 export type ScoreOrder = 'lowest' | 'highest';
 
 export interface ScoreRange extends ReadOptions {
-  /** Scores from here on. Default: all. */
+  /** Minimum score, inclusive. Default: unbounded. */
   readonly min?: number | undefined;
-  /** Scores up to here. Default: all. */
+  /** Maximum score, inclusive. Default: unbounded. */
   readonly max?: number | undefined;
-  /** Which comes first. Default `lowest`. */
+  /** Which scores come first. Default `lowest`. */
   readonly order?: ScoreOrder | undefined;
-  /** So many are passed by. Default 0. */
+  /** Number of matching members to skip. Default 0. */
   readonly offset?: number | undefined;
-  /** At most so many. Default: all. */
+  /** Maximum number of members to return. Default: all. */
   readonly limit?: number | undefined;
 }
 
 export interface TakeScoredOptions extends WaitOptions {
-  /** Which is taken. Default `lowest`. */
+  /** Whether to pop the member with the lowest or the highest score. Default `lowest`. */
   readonly order?: ScoreOrder | undefined;
 }
 
-/** A score as nodes read it. */
+/** Formats a score as a command argument. */
 function scoreText(score: number): string {
   if (typeof score !== 'number' || Number.isNaN(score)) throw invalid('a score is a number');
   return score === Infinity ? '+inf' : score === -Infinity ? '-inf' : String(score);
@@ -62,7 +62,7 @@ export class SortedSet<T> extends Collection<T> {
     return numberOf(await this.read(['ZCARD', this.key], options));
   }
 
-  /** Gives a value its score, whether it is there already or not. */
+  /** Adds a member, or updates its score if it exists (ZADD). */
   set(member: T, score: number, options?: ChangeOptions): Promise<void> {
     return this.setMany([{ member, score }], options);
   }
@@ -73,26 +73,35 @@ export class SortedSet<T> extends Collection<T> {
     await this.change(['ZADD', this.key, ...words], true, options);
   }
 
-  /** Adds to a score, 0 where there is none. @returns the sum */
+  /**
+   * Adds `by` to a member's score, treating a missing member as 0 (ZINCRBY).
+   * @returns the new score
+   */
   async increment(member: T, by = 1, options?: ChangeOptions): Promise<number> {
     const words = ['ZINCRBY', this.key, scoreText(by), this.encode(member)];
     return numberOf(await this.change(words, false, options));
   }
 
-  /** The score of a value; undefined if it is not there. */
+  /** Returns the score of a member, or undefined if it is not in the set (ZSCORE). */
   async score(member: T, options?: ReadOptions): Promise<number | undefined> {
     const reply = await this.read(['ZSCORE', this.key, this.encode(member)], options);
     return reply === null ? undefined : numberOf(reply);
   }
 
-  /** How many come before a value; undefined if it is not there. */
+  /**
+   * Returns the zero-based rank of a member in the given order, or undefined if it is not in the set (ZRANK,
+   * ZREVRANK).
+   */
   async rank(member: T, order?: ScoreOrder, options?: ReadOptions): Promise<number | undefined> {
     const name = isHighest(order) ? 'ZREVRANK' : 'ZRANK';
     const reply = await this.read([name, this.key, this.encode(member)], options);
     return reply === null ? undefined : numberOf(reply);
   }
 
-  /** Values with their scores, in order: the best ten are `entries({ order: 'highest', limit: 10 })`. */
+  /**
+   * Returns members with their scores, in order (ZRANGE). The top ten are
+   * `entries({ order: 'highest', limit: 10 })`.
+   */
   async entries(range: ScoreRange = {}): Promise<Scored<T>[]> {
     checkNames(range, RANGE_NAMES);
     const { min = -Infinity, max = Infinity, order, offset = 0, limit, ...options } = range;
@@ -108,37 +117,53 @@ export class SortedSet<T> extends Collection<T> {
     return listOf(reply).map((pair) => this.#scored(listOf(pair)));
   }
 
-  /** How many have a score within these bounds. */
+  /** Returns the number of members with a score from `min` to `max`, inclusive (ZCOUNT). */
   async count(min: number, max: number, options?: ReadOptions): Promise<number> {
     return numberOf(await this.read(['ZCOUNT', this.key, scoreText(min), scoreText(max)], options));
   }
 
-  /** Removes a value. @returns whether it was there */
+  /**
+   * Removes a member (ZREM).
+   * @returns true if it existed
+   */
   async delete(member: T, options?: ChangeOptions): Promise<boolean> {
     return (await this.deleteMany([member], options)) === 1;
   }
 
-  /** Removes values. @returns how many were there */
+  /**
+   * Removes members (ZREM).
+   * @returns the number of members that existed
+   */
   async deleteMany(members: readonly T[], options?: ChangeOptions): Promise<number> {
     if (members.length === 0) return 0;
     const words = members.map((member) => this.encode(member));
     return numberOf(await this.change(['ZREM', this.key, ...words], true, options));
   }
 
-  /** Removes all whose scores lie within these bounds. @returns how many there were */
+  /**
+   * Removes all members with a score from `min` to `max`, inclusive (ZREMRANGEBYSCORE).
+   * @returns the number of members removed
+   */
   async deleteRange(min: number, max: number, options?: ChangeOptions): Promise<number> {
     const words = ['ZREMRANGEBYSCORE', this.key, scoreText(min), scoreText(max)];
     return numberOf(await this.change(words, true, options));
   }
 
-  /** Takes the value with the lowest score, or the highest; undefined if there is none. */
+  /**
+   * Removes and returns the member with the lowest (default) or highest score, or undefined if the set is
+   * empty (ZPOPMIN, ZPOPMAX).
+   */
   async pop(order?: ScoreOrder, options?: ChangeOptions): Promise<Scored<T> | undefined> {
     const name = isHighest(order) ? 'ZPOPMAX' : 'ZPOPMIN';
     const reply = listOf(await this.change([name, this.key], false, options));
     return reply.length === 0 ? undefined : this.#taken(reply);
   }
 
-  /** As `pop`, and waits for one if there is none: see `take` of a list. */
+  /**
+   * Like `pop`, but blocks while the set is empty (BZPOPMIN, BZPOPMAX). Delivery is at most once, as with
+   * `List.take`.
+   * @returns undefined on timeout
+   */
   async take(options: TakeScoredOptions = {}): Promise<Scored<T> | undefined> {
     checkNames(options, TAKE_RANKED_NAMES);
     const name = isHighest(options.order) ? 'BZPOPMAX' : 'BZPOPMIN';
@@ -147,7 +172,7 @@ export class SortedSet<T> extends Collection<T> {
     return pair.length === 0 ? undefined : this.#taken(pair);
   }
 
-  /** Takes one value after the other, as `take` does, until the signal is aborted or the loop is left. */
+  /** Yields members from repeated calls to `take`, until `signal` is aborted or the loop exits. */
   takeAll(options: Omit<TakeScoredOptions, 'waitMs'> = {}): AsyncGenerator<Scored<T>, void, undefined> {
     return untilAborted(options.signal, () => this.take({ ...options, waitMs: Infinity }));
   }

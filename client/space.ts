@@ -1,6 +1,6 @@
 /**
- * A space: the keys with one prefix, with the codec, the resolver and the consistency that belong to them.
- * The client itself is the space of the empty prefix.
+ * A space is a typed view of the keys with one prefix, with its own codec, resolver and consistency. The
+ * client itself is the space of the empty prefix.
  */
 
 import type { CallOptions } from './call.ts';
@@ -26,40 +26,46 @@ import {
 } from './transaction.ts';
 import { OwnLimitError, shared, within } from './within.ts';
 
-/** How a space keeps its values. */
+/** How a space encodes, merges and replicates its values. */
 export interface SpaceOptions<T> {
   readonly codec: Codec<T>;
-  /** Used by each `get` and `update` of the space that brings none of its own. */
+  /** Merges siblings in `get`, `update` and transactions, unless the call passes its own resolver. */
   readonly merge?: Resolver<T> | undefined;
-  /** Of every operation on a key that brings none of its own. Default: the policy of the cluster. */
+  /**
+   * The consistency of all operations, unless a call overrides it. Default: that of the client or node,
+   * otherwise the key's policy.
+   */
   readonly consistency?: Consistency | undefined;
-  /** Of each value written that brings none of its own, merged ones included. Default: that of the policy. */
+  /**
+   * Time to live of written values in milliseconds, including merged siblings, unless a call overrides it.
+   * Default: the TTL of the key's policy.
+   */
   readonly ttlMs?: number | undefined;
   /**
-   * Whether a put or delete is sent again when it is unknown whether it was applied. Default: yes, unless it is
-   * under a strict consistency (docs/internals/client.md).
+   * Whether to retry a put or delete whose outcome is unknown. Default: true, except under a strict quorum
+   * (docs/internals/client.md).
    */
   readonly repeatWrites?: boolean | undefined;
 }
 
 export interface GetOptions<T> extends CallOptions {
   readonly merge?: Resolver<T> | undefined;
-  /** Goes past the near cache. */
+  /** Overrides the consistency for this read, and bypasses the near cache. */
   readonly consistency?: Consistency | undefined;
-  /** Goes past the near cache. */
+  /** Bypasses the near cache. */
   readonly fresh?: boolean | undefined;
 }
 
 export interface WriteOptions extends CallOptions {
   readonly consistency?: Consistency | undefined;
-  /** From `getVersions`: replaces what that read has seen, and nothing else. */
+  /** The causal context from `getVersions`. The write replaces exactly the versions that this read saw. */
   readonly context?: Context | undefined;
-  /** Whether it is sent again when it is unknown whether it was applied. Default: that of the space. */
+  /** Whether to retry this write if its outcome is unknown. Default: the space's `repeatWrites`. */
   readonly repeat?: boolean | undefined;
 }
 
 export interface PutOptions extends WriteOptions {
-  /** The value is gone after so many milliseconds. Default: that of the space. */
+  /** Time to live in milliseconds. Default: the space's `ttlMs`. */
   readonly ttlMs?: number | undefined;
 }
 
@@ -74,26 +80,29 @@ export interface VersionsOptions extends CallOptions {
   readonly consistency?: Consistency | undefined;
 }
 
-/** All values of a key: none, one, or several that were written concurrently. */
+/** The current values of a key (none, one, or several siblings) and the causal context for replacing them. */
 export interface Versions<T> {
   readonly values: readonly T[];
   readonly context: Context;
 }
 
 export interface ScanOptions extends CallOptions {
-  /** After the prefix of the space. Default: all keys of it. */
+  /**
+   * Returns only keys that start with this prefix, relative to the space's prefix. Default: all keys of the
+   * space.
+   */
   readonly prefix?: string | undefined;
-  /** Keys looked at for a page. Default 1000. */
+  /** Number of keys examined per page, like the COUNT of SCAN. Default 1000. */
   readonly count?: number | undefined;
 }
 
-/** One line of a batch. */
+/** One operation of a `batch`. */
 export type BatchOperation<T> =
   | { readonly get: string }
   | { readonly put: string; readonly value: T; readonly ttlMs?: number; readonly context?: Context }
   | { readonly delete: string; readonly context?: Context };
 
-/** What became of one line of a batch; `value` is that of a get. */
+/** The result of one operation of a `batch`. `value` is set only for a get. */
 export type BatchResult<T> =
   | { readonly ok: true; readonly value: T | undefined }
   | { readonly ok: false; readonly error: DureError };
@@ -103,7 +112,7 @@ export interface BatchOptions extends CallOptions {
 }
 
 const writingSteps: ReadonlySet<RawStep['word']> = new Set(['SET', 'PEXPIRE', 'DEL', 'INCRBY', 'COMMAND']);
-/** Operations of one batch under way at once. */
+/** Maximum number of operations of one batch in flight at a time. */
 const batchWindow = 1024;
 
 export class Space<T> extends Collections {
@@ -114,7 +123,7 @@ export class Space<T> extends Collections {
   readonly #terms: Terms;
   readonly #ttlMs: number | undefined;
 
-  /** @param consistency of the store, where the options say nothing of it, if that is known */
+  /** @param consistency the store's default consistency, if known; applies when `options` has none */
   constructor(
     store: Store,
     near: NearCache | undefined,
@@ -133,10 +142,12 @@ export class Space<T> extends Collections {
   }
 
   /**
-   * The value of a key; undefined if it has none. With a resolver, several values are merged to one, which
-   * is written back in their place; that this write fails does not fail the get.
+   * Returns the value of a key, or undefined if it does not exist.
    *
-   * @throws DureError `SIBLINGS` for several values without a resolver (as the policy has it)
+   * If the key has siblings and a resolver is set (`merge`), they are merged and the result is written back.
+   * A failed write-back does not fail the get.
+   * @throws DureError `SIBLINGS` if the key has siblings, there is no resolver, and the policy does not
+   *   return the newest
    */
   async get(key: string, options?: GetOptions<T>): Promise<T | undefined> {
     checkNames(options, CALL_NAMES);
@@ -154,7 +165,10 @@ export class Space<T> extends Collections {
     return this.#decode(await this.#getNear(near, full, prefix, options));
   }
 
-  /** Sets the value of a key. Without a context it replaces whatever is there (policy `siblings`: nothing). */
+  /**
+   * Sets the value of a key. Under last-write-wins it overwrites the current value. Under a `siblings` policy
+   * it replaces only the versions in `context`, so without a context it adds a sibling.
+   */
   put(key: string, value: T, options?: PutOptions): Promise<void> {
     return this.#write(key, options, (full, prefix, isRepeatable) => {
       const context = options?.context;
@@ -164,14 +178,17 @@ export class Space<T> extends Collections {
     });
   }
 
-  /** Removes the value of a key, if it has one. */
+  /** Deletes a key. Succeeds if the key does not exist. */
   delete(key: string, options?: WriteOptions): Promise<void> {
     return this.#write(key, options, (full, prefix, isRepeatable) =>
       this.#store.delete(prefix, full, { context: options?.context, isRepeatable }, options),
     );
   }
 
-  /** All values of a key, and the context to replace them by one. Goes past the near cache. */
+  /**
+   * Returns all siblings of a key, and the causal context to pass to the `put` that replaces them. Bypasses
+   * the near cache.
+   */
   async getVersions(key: string, options?: VersionsOptions): Promise<Versions<T>> {
     checkNames(options, CALL_NAMES);
     const raw = await this.#rawVersions(this.#full(key), options);
@@ -179,11 +196,12 @@ export class Space<T> extends Collections {
   }
 
   /**
-   * Reads a key, hands its value to `change` (several ones merged, none as undefined), and writes what that
-   * gives in place of what was read. Two updates at once are both kept as siblings, if the policy of the
-   * key is `siblings`; else the later one wins.
+   * Reads a key, passes its value to `change`, and writes the result in place of the versions read. `change`
+   * receives undefined for a missing key, and the merged value for siblings.
    *
-   * @returns what was written
+   * This is not atomic. Concurrent updates become siblings under a `siblings` policy; otherwise the last
+   * write wins. Use `transaction` for an atomic read-modify-write.
+   * @returns the value written
    */
   async update(key: string, change: (value: T | undefined) => T, options?: UpdateOptions<T>): Promise<T> {
     checkNames(options, CALL_NAMES);
@@ -196,8 +214,10 @@ export class Space<T> extends Collections {
   }
 
   /**
-   * Several operations in one go, each to the replica of its key, and each with a result of its own: a batch
-   * is not atomic. The deadline is that of the whole. Two lines on one key are in no order.
+   * Runs several operations concurrently, each routed to a replica of its key. A batch is not atomic: each
+   * operation succeeds or fails independently, and two operations on one key run in no defined order. The
+   * deadline covers the whole batch.
+   * @returns one result per operation, in the same order
    */
   async batch(operations: readonly BatchOperation<T>[], options?: BatchOptions): Promise<BatchResult<T>[]> {
     checkNames(options, CALL_NAMES);
@@ -210,7 +230,7 @@ export class Space<T> extends Collections {
         results[line] = await this.#runOne(operations[line]!, limits());
       }
     };
-    // A window, so that a large batch is neither refused nor in the way of other calls.
+    // Bound the concurrency, so that a large batch neither exceeds `callsMax` nor starves other calls.
     await Promise.all(Array.from({ length: Math.min(batchWindow, operations.length) }, work));
     return results;
   }
@@ -235,14 +255,16 @@ export class Space<T> extends Collections {
   }
 
   /**
-   * Does several things to keys of one slot as a whole: others see all of it or nothing. Keys with a common `{tag}` lie in
-   * one slot.
+   * Atomically reads and writes keys of one hash slot. Keys with a common `{tag}` are in the same slot.
    *
-   * Given a list, it is done if all that `check` says is so. Given a function, that reads keys and says what is to be written;
-   * it runs again if others change what it read meanwhile, so it should do nothing else.
+   * Given an array of operations, it applies them only if every `check` holds.
    *
-   * @returns a result an operation, or what the function returned
-   * @throws PreconditionError when nothing was written for what was found; its `failed` names the checks
+   * Given a function, it uses optimistic concurrency control: the function reads keys and buffers writes, and
+   * runs again if a key that it read changes before the commit. It should therefore have no other side
+   * effects.
+   * @returns one result per operation, or the function's return value
+   * @throws PreconditionError if a check fails (`failed` lists which), or if the function keeps conflicting;
+   *   nothing was written
    */
   transaction<const O extends readonly TransactionOperation<T>[]>(
     operations: O,
@@ -264,10 +286,14 @@ export class Space<T> extends Collections {
   }
 
   /**
-   * Waits for a lock, and holds it until it is released: `await using lock = await client.lock('name')`. Locks of different spaces
-   * are different ones.
+   * Acquires a distributed lock, waiting while it is held, and renews it until it is released. Lock names are
+   * scoped to the space.
    *
-   * @throws DureError `locked` when another held it all the time
+   * ```ts
+   * await using lock = await client.lock('name');
+   * ```
+   *
+   * @throws DureError `locked` if the lock was held for the whole wait
    */
   lock(name: string, options?: LockOptions): Promise<Lock> {
     return acquireLock(this.#store, this.prefix, name, options);
@@ -297,8 +323,8 @@ export class Space<T> extends Collections {
   }
 
   /**
-   * The keys of the space (without its prefix), a page at a time, in no order that means anything. A key
-   * that is there all the while is met at least once. Keys are taken for UTF-8.
+   * Iterates over the keys of the space, without its prefix, in arbitrary order. A key that exists throughout
+   * the scan is returned at least once. Keys are decoded as UTF-8.
    */
   async *scan(options: ScanOptions = {}): AsyncGenerator<string, void, undefined> {
     checkNames(options, SCAN_NAMES);
@@ -317,7 +343,7 @@ export class Space<T> extends Collections {
     return this.prefix.length === 0 ? key : this.prefix + key;
   }
 
-  /** The near cache for a get, unless that asks for more than it can promise. */
+  /** Returns the near cache, or undefined if this read must bypass it. */
   #nearFor(full: string, options: GetOptions<T> | undefined): NearCache | undefined {
     if (this.#near === undefined || options?.fresh === true || options?.consistency !== undefined) return;
     if (this.#terms.isStrictFor(full, undefined) || this.#store.isAtHand?.(full) === true) return;
@@ -341,7 +367,7 @@ export class Space<T> extends Collections {
     try {
       raw = await this.#rawVersions(full, limits());
     } finally {
-      // Several values are not kept: they are about to be replaced.
+      // Do not cache siblings: they are about to be replaced.
       const single = raw === undefined || raw.values.length > 1 ? undefined : (raw.values[0] ?? null);
       if (pending !== undefined) near!.finish(pending, single);
     }
@@ -382,12 +408,15 @@ export class Space<T> extends Collections {
       tally.mergesWritten += 1;
     } catch (error) {
       if (!(error instanceof DureError)) throw error;
-      // The siblings are still there, and the next reader merges them.
+      // The siblings remain, and the next reader merges them.
       tally.mergesFailed += 1;
     }
   }
 
-  /** A get that others may share, and that leaves an entry in the near cache. */
+  /**
+   * Reads a key after a near cache miss. Joins an in-flight read of the key if there is one, and caches the
+   * result.
+   */
   async #getNear(
     near: NearCache,
     full: string,
@@ -403,7 +432,7 @@ export class Space<T> extends Collections {
         return await within(flight, limits().deadlineMs, options?.signal);
       } catch (error) {
         if (error instanceof OwnLimitError) throw error;
-        // It failed for the one who asked, by a deadline or a signal of his: that says nothing to us.
+        // The shared read may have failed on its own caller's deadline or signal, so try again with ours.
         return this.#getNear(near, full, prefix, limits());
       }
     }

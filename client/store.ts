@@ -1,7 +1,7 @@
 /**
- * What a space of keys stands on: the operations on one key and on pages of keys, in bytes. There are two: the
- * client's (`remote-store.ts`), which sends them to a cluster, and that of an embedded node (`embed/`), which is
- * itself a member. A program that uses a `Space` need not know which.
+ * The byte-level backend of a `Space`. The client's implementation (`remote-store.ts`) sends commands to a
+ * cluster, and the embedded one (`embed/`) calls the node in this process. Code that uses a `Space` works
+ * with either.
  */
 
 import type { RespValue } from '../src/resp/value.ts';
@@ -17,7 +17,7 @@ import type {
   WriteWords,
 } from './operations.ts';
 
-/** Counts that a space makes itself. */
+/** The counters that a `Space` increments. */
 export interface SpaceTally {
   nearHits: number;
   nearMisses: number;
@@ -27,20 +27,23 @@ export interface SpaceTally {
 }
 
 /**
- * Keys are whole, with the prefix of the space. `prefix` is the consistency in words (`consistencyWords`), empty for
- * the policy of the key. Every promise is rejected with a `DureError`, and with nothing else.
+ * Keys include the prefix of the space. The `ConsistencyArgs` parameter overrides the key's policy unless it
+ * is empty. Promises reject only with a `DureError`.
  */
 export interface Store {
-  /** Of a call that brings none of its own, milliseconds. */
+  /** Default deadline of a call. */
   readonly deadlineMs: number;
   readonly tally: SpaceTally;
-  /** All keys lie in one slot, whatever their names: those of a database other than 0. */
+  /** True if all keys are in one slot regardless of their names, as in a database other than 0. */
   readonly isOneSlot: boolean;
-  /** Whether the policy of a key is a strict one, where the store knows. */
+  /** Returns true if the key's policy is known to use a strict quorum. */
   isStrict?(key: string): boolean;
-  /** Whether the value of a key is in this process anyway: a near cache does not keep it too. */
+  /** Returns true if this process holds a replica of the key, which makes caching it pointless. */
   isAtHand?(key: string): boolean;
-  /** The value of a key, or null. The bytes belong to the store: they are good until the next turn. */
+  /**
+   * Returns the value of a key, or null. The store owns the bytes, which are valid until the next event-loop
+   * iteration.
+   */
   get(prefix: Prefix, key: string, options: CallOptions | undefined): Promise<Uint8Array | null>;
   getVersions(prefix: Prefix, key: string, options: CallOptions | undefined): Promise<RawVersions>;
   put(
@@ -57,8 +60,8 @@ export interface Store {
     options: CallOptions | undefined,
   ): Promise<void>;
   /**
-   * Carries out steps on keys of one slot as a whole.
-   * @param isRepeatable whether that may be done again although it may have been done already
+   * Atomically executes steps on keys of one slot.
+   * @param isRepeatable true if it may be retried even when an earlier attempt may have been applied
    */
   transact(
     prefix: Prefix,
@@ -66,16 +69,15 @@ export interface Store {
     isRepeatable: boolean,
     options: CallOptions | undefined,
   ): Promise<RawTransacted>;
-  /** Carries out a command of Redis. The bytes of its reply are good until the next turn. */
+  /** Executes a Redis command. The bytes of the reply are valid until the next event-loop iteration. */
   ask(prefix: Prefix, command: RawCommand, options: CallOptions | undefined): Promise<RespValue>;
   /**
-   * The same of a command that waits.
-   *
-   * If `signal` is aborted while it waits, it has taken nothing, or gives what it took.
-   *
-   * @param waitMs at most so long, Infinity for ever
-   * @returns null when nothing came in time
-   * @throws DureError with outcome `unknown` when a node was lost while it waited, and may have given something
+   * Executes a blocking command. Aborting `signal` loses no element: either nothing was popped, or the popped
+   * element is returned.
+   * @param waitMs maximum time to block; may be `Infinity`
+   * @returns null on timeout
+   * @throws DureError with outcome `unknown` if the node was lost during the wait and may have popped an
+   *   element
    */
   wait(
     prefix: Prefix,
@@ -83,6 +85,9 @@ export interface Store {
     waitMs: number,
     signal: AbortSignal | undefined,
   ): Promise<RespValue>;
-  /** A page of the keys that begin with `keyPrefix`, from cursor `0` until it comes back `0`. */
+  /**
+   * Returns one page of the keys that start with `keyPrefix`. A scan starts with cursor `0` and ends when `0`
+   * is returned.
+   */
   scan(cursor: string, keyPrefix: string, count: number, options: CallOptions | undefined): Promise<ScanPage>;
 }

@@ -1,6 +1,6 @@
 /**
- * A group of consumers of a stream. An entry goes to one of them and is theirs until it is acknowledged; if that does not come, since the
- * consumer died or an answer was lost, another gets it.
+ * Stream consumer groups. Each entry is delivered to one consumer and stays pending until it is acknowledged.
+ * If the consumer dies or a reply is lost, another consumer claims the entry.
  */
 
 import type { RespValue } from '../src/resp/value.ts';
@@ -13,25 +13,31 @@ import { CONSUME_NAMES, checkNames } from './names.ts';
 import type { WaitingCommand } from './operations.ts';
 
 export interface StreamEntry<F> {
-  /** Milliseconds and a number, `1735000000000-0`: greater than those before. */
+  /**
+   * The entry ID: a millisecond timestamp and a sequence number, such as `1735000000000-0`. IDs increase
+   * within a stream.
+   */
   readonly id: string;
   readonly fields: F;
 }
 
 export interface ConsumeOptions {
   /**
-   * An entry that was given out so long ago, milliseconds, and is not acknowledged, is given to another: longer than the work on one
-   * may take. Default 60,000.
+   * Time after which an unacknowledged entry is redelivered to another consumer, in milliseconds. Set it
+   * above the longest time that processing an entry may take. Default 60,000.
    */
   readonly claimAfterMs?: number | undefined;
-  /** What a group that is made now begins with: all entries that there are, or those that come. Default `start`. */
+  /**
+   * Where a newly created group starts: `start` delivers all existing entries, `new` only those added later.
+   * Default `start`.
+   */
   readonly begin?: 'start' | 'new' | undefined;
-  /** Ends the loop. */
+  /** Ends the iteration. */
   readonly signal?: AbortSignal | undefined;
   readonly consistency?: Consistency | undefined;
 }
 
-/** What a group needs of its stream. */
+/** The stream operations that a group uses. */
 export interface StreamCalls<F> {
   readonly key: string;
   read(words: readonly Word[], options: ReadOptions | undefined): Promise<RespValue>;
@@ -45,7 +51,7 @@ export interface StreamCalls<F> {
   entriesRead(reply: RespValue): StreamEntry<F>[];
 }
 
-/** After a call that failed for now it is made again, milliseconds. */
+/** Delay before retrying after a transient failure. */
 const againMs = 100;
 
 export class StreamGroup<F> {
@@ -59,10 +65,11 @@ export class StreamGroup<F> {
   }
 
   /**
-   * Entries for one consumer, one after the other, until the signal is aborted. An entry is acknowledged when the loop comes back for the
-   * next one; if the loop is left before that, another consumer gets it after `claimAfterMs`. So each is handled at least once.
+   * Yields entries for one consumer until `signal` is aborted, creating the group if needed.
    *
-   * @param consumer its name, one for each loop that runs at a time
+   * Delivery is at least once. An entry is acknowledged when the loop requests the next one. If the loop
+   * exits before that, another consumer claims the entry after `claimAfterMs`.
+   * @param consumer the consumer name; unique among the loops that run concurrently
    */
   async *consume(
     consumer: string,
@@ -75,7 +82,7 @@ export class StreamGroup<F> {
     }
     const terms = { consistency };
     await this.#make(begin, terms);
-    /** When to look for entries that others left. */
+    /** When to next look for entries abandoned by other consumers. */
     let claimAt = 0;
     while (signal?.aborted !== true) {
       let entry: StreamEntry<F> | undefined;
@@ -89,7 +96,7 @@ export class StreamGroup<F> {
       } catch (error) {
         if (!(error instanceof DureError)) throw error;
         if (error.code === 'aborted') return;
-        // All was deleted, the group with it.
+        // NOGROUP: the stream was deleted with its groups, so recreate the group.
         if (error.code !== 'NOGROUP') throw error;
         await this.#make('start', terms);
       }
@@ -99,13 +106,16 @@ export class StreamGroup<F> {
     }
   }
 
-  /** Says that entries were handled: nobody gets them any more. @returns how many were waited for */
+  /**
+   * Acknowledges entries, so that they are not redelivered (XACK).
+   * @returns the number of entries that were pending
+   */
   async acknowledge(ids: readonly string[], options?: ChangeOptions): Promise<number> {
     if (ids.length === 0) return 0;
     return numberOf(await this.#stream.change(['XACK', this.#stream.key, this.name, ...ids], true, options));
   }
 
-  /** How many entries were given out and are not acknowledged. */
+  /** Returns the number of entries that were delivered but not yet acknowledged (XPENDING). */
   async pending(options?: ReadOptions): Promise<number> {
     const reply = await this.#stream.read(['XPENDING', this.#stream.key, this.name], options);
     return numberOf(listOf(reply)[0]);
@@ -124,7 +134,7 @@ export class StreamGroup<F> {
     });
   }
 
-  /** An entry that another was given and did not acknowledge. */
+  /** Claims one entry that has been pending for at least `claimAfterMs`. */
   async #claim(
     consumer: string,
     claimAfterMs: number,
@@ -151,12 +161,12 @@ export class StreamGroup<F> {
       ...['XREADGROUP', 'GROUP', this.name, consumer, 'COUNT', '1', 'BLOCK', String(ms)],
       ...['STREAMS', this.#stream.key, '>'],
     ];
-    // One whose answer is lost is claimed later.
+    // If the reply is lost, the entry stays pending and is claimed later.
     return this.#stream.entriesRead(await this.#stream.wait({ isWrite: true, wordsFor }, options, true))[0];
   }
 }
 
-/** Makes a call until it is done: while no node can be reached, and when it is unknown whether it was. */
+/** Retries a call indefinitely while it fails with a retryable error or an unknown outcome. */
 async function patiently<T>(call: () => Promise<T>): Promise<T> {
   for (;;) {
     try {

@@ -1,6 +1,6 @@
 /**
- * Streams: entries that stay when they were read, in the order in which they came. Each reader follows a stream by itself, or a group of
- * them shares the entries (`stream-group.ts`).
+ * Typed Redis streams: append-only logs whose entries remain after they are read. Readers follow a stream
+ * independently, or share its entries in a consumer group (`stream-group.ts`).
  */
 
 import type { RespValue } from '../src/resp/value.ts';
@@ -22,24 +22,30 @@ import { ADD_NAMES, checkNames, FOLLOW_NAMES, RANGE_NAMES } from './names.ts';
 import { type StreamEntry, StreamGroup } from './stream-group.ts';
 
 export interface AddOptions extends ChangeOptions {
-  /** The oldest go, so that no more than so many are left. */
+  /** Trims the oldest entries so that at most this many remain (MAXLEN). */
   readonly maxLength?: number | undefined;
 }
 
 export interface EntryRange extends ReadOptions {
-  /** Ids from here on, and up to there; milliseconds alone will do. Default: all. */
+  /**
+   * `from` and `to` are inclusive bounds on the entry ID; a millisecond timestamp alone is accepted. Default:
+   * unbounded.
+   */
   readonly from?: string | undefined;
   readonly to?: string | undefined;
-  /** Which comes first. Default `oldest`. */
+  /** Which entries come first. Default `oldest`. */
   readonly order?: 'oldest' | 'newest' | undefined;
-  /** At most so many. Default: all. */
+  /** Maximum number of entries to return. Default: all. */
   readonly limit?: number | undefined;
 }
 
 export interface FollowOptions {
-  /** The id of an entry: those behind it. `start`: all. Default: those that come from now on. */
+  /**
+   * Starts after the entry with this ID, or at the first entry for `start`. Default: only entries added from
+   * now on.
+   */
   readonly after?: string | undefined;
-  /** Ends the loop. */
+  /** Ends the iteration. */
   readonly signal?: AbortSignal | undefined;
   readonly consistency?: ReadOptions['consistency'];
 }
@@ -53,7 +59,10 @@ export class Stream<F extends object> extends Collection<F[FieldOf<F>]> {
     return numberOf(await this.read(['XLEN', this.key], options));
   }
 
-  /** Adds an entry with a field at least. @returns its id */
+  /**
+   * Appends an entry, which must have at least one field (XADD).
+   * @returns the ID of the entry
+   */
   async add(fields: F, options: AddOptions = {}): Promise<string> {
     checkNames(options, ADD_NAMES);
     const { maxLength, ...rest } = options;
@@ -73,13 +82,19 @@ export class Stream<F extends object> extends Collection<F[FieldOf<F>]> {
     return this.#entriesOf(await this.read([...way, ...count], options));
   }
 
-  /** Removes entries by their ids. @returns how many were there */
+  /**
+   * Removes entries by ID (XDEL).
+   * @returns the number of entries that existed
+   */
   async deleteMany(ids: readonly string[], options?: ChangeOptions): Promise<number> {
     if (ids.length === 0) return 0;
     return numberOf(await this.change(['XDEL', this.key, ...ids], true, options));
   }
 
-  /** Entries as they come, until the signal is aborted or the loop is left. Every follower gets all of them. */
+  /**
+   * Yields entries as they are added, until `signal` is aborted or the loop exits (XREAD). Every follower
+   * receives every entry.
+   */
   async *follow(options: FollowOptions = {}): AsyncGenerator<StreamEntry<F>, void, undefined> {
     checkNames(options, FOLLOW_NAMES);
     const { after, signal, consistency } = options;
@@ -108,7 +123,10 @@ export class Stream<F extends object> extends Collection<F[FieldOf<F>]> {
     }
   }
 
-  /** A group of consumers by its name: each entry goes to one of them. It is made when it is first used. */
+  /**
+   * Returns a handle to a consumer group, in which each entry goes to one consumer. The first `consume`
+   * creates the group.
+   */
   group(name: string): StreamGroup<F> {
     return new StreamGroup(
       {
@@ -123,7 +141,7 @@ export class Stream<F extends object> extends Collection<F[FieldOf<F>]> {
     );
   }
 
-  /** What XRANGE and its like answer. An entry that was deleted has no fields, and is left out. */
+  /** Parses a list of entries, as returned by XRANGE. Skips deleted entries, which have no fields. */
   #entriesOf(reply: RespValue | undefined): StreamEntry<F>[] {
     return listOf(reply).flatMap((each) => {
       const [id, flat] = listOf(each);
@@ -136,7 +154,7 @@ export class Stream<F extends object> extends Collection<F[FieldOf<F>]> {
     });
   }
 
-  /** What XREAD and XREADGROUP answer for one stream. */
+  /** Parses the reply of XREAD or XREADGROUP for one stream. */
   #entriesRead(reply: RespValue): StreamEntry<F>[] {
     const [stream] = listOf(reply);
     return stream === undefined ? [] : this.#entriesOf(listOf(stream)[1]);

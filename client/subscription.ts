@@ -1,8 +1,6 @@
 /**
- * A subscription: messages of some channels, as a program takes them: one after the other in a loop, or by a function.
- *
- * Where the messages come from is up to who makes it: `subscriptions.ts` hears them from a cluster, an embedded node has them
- * itself.
+ * A pub/sub subscription, consumed by async iteration or by a listener. Its creator feeds it messages:
+ * `subscriptions.ts` for a client, `local-messages.ts` for an embedded node.
  */
 
 import { utf8Bytes, utf8Text } from '../src/base/bytes.ts';
@@ -10,37 +8,43 @@ import type { Codec } from './codec.ts';
 import { DureError, invalid } from './errors.ts';
 import { checkNames, SUBSCRIBE_NAMES, TOPICS_NAMES } from './names.ts';
 
-/** A message that was published. */
+/** A message received by a subscription. */
 export interface Message<M> {
   readonly channel: string;
-  /** By which it came, if it came by one. */
+  /** The pattern that matched the channel, or undefined for a channel subscription. */
   readonly pattern: string | undefined;
   readonly value: M;
 }
 
-/** One channel, several, or channels and patterns (`chat:*`). */
+/** What to subscribe to: one channel, several channels, or channels and glob patterns such as `chat:*`. */
 export type Topics =
   | string
   | readonly string[]
   | { readonly channels?: readonly string[]; readonly patterns?: readonly string[] };
 
 export interface SubscribeOptions<M> {
-  /** Default: JSON, and what is none as text. */
+  /** Decodes messages. Default: JSON, with a message that is not valid JSON returned as a string. */
   readonly codec?: Codec<M> | undefined;
   /** Ends the subscription. */
   readonly signal?: AbortSignal | undefined;
-  /** How long it may take until the subscription begins, milliseconds. Default: that of calls. */
+  /** Time limit for establishing the subscription, in milliseconds. Default: the client's `deadlineMs`. */
   readonly deadlineMs?: number | undefined;
-  /** Called when messages may have been missed: the connection was lost, and there is another. */
+  /**
+   * Called after the client has resubscribed following a lost connection. Messages published in between were
+   * missed.
+   */
   readonly onGap?: (() => void) | undefined;
-  /** What may wait to be taken by a loop, bytes; beyond, the loop ends with `overloaded`. Default 16 MiB. */
+  /**
+   * Maximum size of the messages buffered for the iterator, in bytes. If it is exceeded, the subscription
+   * ends and the iterator throws `overloaded`. Default 16 MiB.
+   */
   readonly waitingBytesMax?: number | undefined;
 }
 
-/** Takes a message. */
+/** A callback that receives each message of a subscription. */
 export type MessageListener<M> = (message: Message<M>) => void;
 
-/** What each message costs beside its bytes. */
+/** Estimated memory overhead of a buffered message. */
 const messageBytes = 100;
 
 const anyCodec: Codec<unknown> = {
@@ -55,7 +59,10 @@ const anyCodec: Codec<unknown> = {
   },
 };
 
-/** The bytes of a message to be published. @throws DureError `codec` */
+/**
+ * Encodes a message for publishing.
+ * @throws DureError `codec`
+ */
 export function encodeMessage<M>(value: M, codec: Codec<M> | undefined): Uint8Array {
   try {
     return (codec ?? (anyCodec as Codec<M>)).encode(value);
@@ -69,7 +76,10 @@ export interface NamedTopics {
   readonly patterns: readonly string[];
 }
 
-/** @throws DureError `invalid` for none */
+/**
+ * Normalizes `Topics`.
+ * @throws DureError `invalid` if there is no channel or pattern
+ */
 function namedTopics(topics: Topics): NamedTopics {
   const isList = (given: unknown): given is readonly string[] => {
     return Array.isArray(given) && given.every((name) => typeof name === 'string');
@@ -98,16 +108,16 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
   readonly #codec: Codec<M>;
   readonly #options: SubscribeOptions<M>;
   readonly #listener: MessageListener<M> | undefined;
-  /** Came, and were not taken. */
+  /** Messages received but not yet consumed. */
   readonly #messages: { readonly message: Message<Uint8Array>; readonly bytes: number }[] = [];
   #bytes = 0;
   readonly #waiting: Waiting<M>[] = [];
   #isEnded = false;
   #failure: DureError | undefined = undefined;
-  /** Set by who makes it: nothing more is to be sent. */
+  /** Set by the creator of the subscription, and called when it ends. */
   ended: (() => void) | undefined = undefined;
 
-  /** Use `subscribe`. */
+  /** Use `subscribe` to create a subscription. */
   constructor(topics: Topics, listener: MessageListener<M> | undefined, options: SubscribeOptions<M>) {
     checkNames(options, SUBSCRIBE_NAMES);
     this.topics = namedTopics(topics);
@@ -123,7 +133,7 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
 
   readonly #onAbort = (): void => this.end();
 
-  /** Ends it: a loop over its messages comes to its end after those that are there. */
+  /** Unsubscribes. An iterator still yields the buffered messages, and then finishes. */
   async close(): Promise<void> {
     this.end();
   }
@@ -132,7 +142,10 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
     this.end();
   }
 
-  /** @param failure what a loop over its messages ends with */
+  /**
+   * Ends the subscription.
+   * @param failure the error that the iterator throws after the buffered messages
+   */
   end(failure?: DureError): void {
     if (this.#isEnded) return;
     this.#isEnded = true;
@@ -149,12 +162,15 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
     return this.#isEnded;
   }
 
-  /** Messages may have been missed. */
+  /** Reports a gap in delivery by calling `onGap`. */
   missed(): void {
     if (!this.#isEnded) this.#call(() => this.#options.onGap?.());
   }
 
-  /** A message came. @param value kept: nobody may change it */
+  /**
+   * Delivers a message to the listener or the iterator.
+   * @param value retained, so the caller must not modify it
+   */
   take(channel: string, pattern: string | undefined, value: Uint8Array): void {
     if (this.#isEnded) return;
     const message = { channel, pattern, value };
@@ -176,7 +192,7 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
     this.end(new DureError('overloaded', 'none', true, text));
   }
 
-  /** What the program does wrong with a message is its own affair, as with events. */
+  /** Runs an application callback. As with event listeners, an exception is rethrown as an uncaught one. */
   #call(act: () => void): void {
     try {
       act();
@@ -221,7 +237,7 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
     });
   }
 
-  /** The messages, from the beginning of the subscription on. Leaving the loop ends it. */
+  /** Iterates over all messages since the subscription began. Exiting the loop unsubscribes. */
   [Symbol.asyncIterator](): AsyncIterator<Message<M>, undefined> {
     if (this.#listener !== undefined) throw invalid('the messages of this subscription go to its function');
     return {

@@ -1,6 +1,6 @@
 /**
- * The subscriptions of a client: all on one of its connections, and on another when that is lost. A name is subscribed to once,
- * however many want it.
+ * Multiplexes a client's subscriptions onto one connection, and resubscribes on another when it is lost. Each
+ * channel or pattern is subscribed to once, however many subscriptions use it.
  */
 
 import { utf8Text } from '../src/base/bytes.ts';
@@ -12,12 +12,12 @@ import type { Subscription } from './subscription.ts';
 
 type Kind = 'SUBSCRIBE' | 'PSUBSCRIBE';
 
-/** A name that somebody wants. */
+/** A channel or pattern with at least one subscription. */
 interface Topic {
   readonly kind: Kind;
   readonly name: string;
   readonly subscriptions: Set<Subscription<unknown>>;
-  /** The connection that it was asked for on, and whether the node has answered. */
+  /** The connection on which the subscribe command was sent, and whether the node has confirmed it. */
   askedOn: Connection | undefined;
   isHeard: boolean;
 }
@@ -28,7 +28,7 @@ interface Beginning {
   readonly reject: (error: DureError) => void;
 }
 
-/** After a refusal it is tried again, milliseconds. */
+/** Delay before retrying a rejected subscribe command. */
 const againMs = 250;
 
 const textOf = (value: RespValue | undefined): string => (value instanceof Uint8Array ? utf8Text(value) : '');
@@ -38,7 +38,7 @@ export class Subscriptions implements NodeWatcher {
   readonly #topics: Map<string, Topic> = new Map();
   readonly #beginning: Set<Beginning> = new Set();
   #connection: Connection | undefined;
-  /** Their connection was lost, and they are not on another yet. */
+  /** Subscriptions that lost their connection and are not resubscribed yet. */
   #gap: Set<Subscription<unknown>> = new Set();
   #timer: NodeJS.Timeout | undefined;
   #closed = false;
@@ -48,7 +48,7 @@ export class Subscriptions implements NodeWatcher {
     engine.watchers.push(this);
   }
 
-  /** Resolves when a node has answered that it hears: from then on messages come. */
+  /** Registers a subscription. Resolves once a node has confirmed all of its topics. */
   async begin(subscription: Subscription<unknown>, deadlineMs: number): Promise<void> {
     if (this.#closed) throw new DureError('closed', 'none', false, 'the client is closed');
     const { channels, patterns } = subscription.topics;
@@ -101,7 +101,7 @@ export class Subscriptions implements NodeWatcher {
     }
   }
 
-  /** Asks for what was not asked for on the connection that there is. */
+  /** Sends a subscribe command for every topic that is not yet requested on the current connection. */
   #settle(): void {
     if (this.#closed || this.#topics.size === 0) return;
     if (this.#connection?.ready !== true) this.#connection = this.#engine.connection();
@@ -147,7 +147,7 @@ export class Subscriptions implements NodeWatcher {
     }
   }
 
-  // What nodes do.
+  // `NodeWatcher` implementation.
 
   pushed({ items: [kind, first, second, third] }: PushReply): void {
     const isPattern = textOf(kind) === 'pmessage';
@@ -156,7 +156,7 @@ export class Subscriptions implements NodeWatcher {
     const topic = this.#topics.get(`${isPattern ? 'PSUBSCRIBE' : 'SUBSCRIBE'} ${name}`);
     const value = isPattern ? third : second;
     if (topic === undefined || !(value instanceof Uint8Array)) return;
-    // A copy: the bytes that came are part of a larger buffer.
+    // Copy the bytes, which are a view into a larger receive buffer.
     const own = new Uint8Array(value);
     for (const subscription of [...topic.subscriptions]) {
       subscription.take(isPattern ? textOf(second) : name, isPattern ? name : undefined, own);

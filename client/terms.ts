@@ -1,4 +1,7 @@
-/** The terms of a space: by which consistency its keys are read and written, and whether a write is sent twice. */
+/**
+ * Resolves the consistency and the retry behaviour of an operation from the options of the call, the space
+ * and the store.
+ */
 
 import { type Consistency, consistencyWords, isStrict } from './consistency.ts';
 import type { Prefix } from './operations.ts';
@@ -10,12 +13,12 @@ export class Terms {
   readonly #store: Store;
   readonly #words: Prefix;
   readonly #repeatWrites: boolean | undefined;
-  /** Undefined: the policy of the key says. */
+  /** Undefined if the key's policy decides. */
   readonly #isStrict: boolean | undefined;
 
   /**
-   * @param own what the space says; undefined for what the store does
-   * @param ofStore consistency of the store, if that is known
+   * @param own the options of the space; an undefined one falls back to the store
+   * @param storeConsistency the store's default consistency, if known
    */
   constructor(
     store: Store,
@@ -29,12 +32,12 @@ export class Terms {
     this.#isStrict = said === undefined ? undefined : isStrict(said);
   }
 
-  /** What is said before a command. */
+  /** Returns the consistency override to send with a command. */
   prefixOf(options: { readonly consistency?: Consistency | undefined } | undefined): Prefix {
     return options?.consistency === undefined ? this.#words : consistencyWords(options.consistency);
   }
 
-  /** Whether a write of a key is sent again when it is unknown whether it was applied. */
+  /** Returns true if a write of the key may be retried when its outcome is unknown. */
   isRepeatable(
     key: string,
     options:
@@ -44,7 +47,7 @@ export class Terms {
     return options?.repeat ?? this.#repeatWrites ?? !this.isStrictFor(key, options?.consistency);
   }
 
-  /** Whether an operation is under a strict consistency, as far as is known. */
+  /** Returns true if the operation is known to use a strict quorum. */
   isStrictFor(key: string, consistency: Consistency | undefined): boolean {
     if (consistency !== undefined) return isStrict(consistency);
     return this.#isStrict ?? this.#store.isStrict?.(key) ?? false;

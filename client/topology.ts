@@ -1,8 +1,8 @@
 /**
- * Who holds what: the cluster's own table of slots, as `CLUSTER SLOTS` tells it, best node first.
+ * The slot map from `CLUSTER SLOTS`: the replicas of each slot, in preference order.
  *
- * It is advice only: any node serves any key, at the price of a hop, so an old table makes a request slower and never
- * wrong.
+ * It is only a routing hint. Any node serves any key at the cost of an extra hop, so a stale map affects
+ * latency but never correctness.
  */
 
 import { byteString, utf8Bytes, utf8Text } from '../src/base/bytes.ts';
@@ -10,16 +10,16 @@ import type { RespValue } from '../src/resp/value.ts';
 import { SLOT_COUNT, slotOf } from '../src/ring/slots.ts';
 import { DureError } from './errors.ts';
 
-/** Any ring is told in far fewer ranges; more is not from a node of ours. */
+/** Sanity limit: a Dure node sends far fewer ranges. */
 const rangesMax = SLOT_COUNT;
 
 export class Topology {
-  /** Addresses (`host:port`) of those who serve some slot, in order. */
+  /** Sorted addresses (`host:port`) of the nodes that serve at least one slot. */
   readonly nodes: readonly string[];
   readonly #lists: readonly (readonly string[])[];
-  /** The place of each list, by its addresses in one string. */
+  /** Index into `#lists`, keyed by the list's joined addresses. */
   readonly #places: ReadonlyMap<string, number>;
-  /** Slot to list. */
+  /** Index into `#lists` for each slot. */
   readonly #listOf: Uint16Array;
 
   constructor(ranges: readonly { from: number; to: number; nodes: readonly string[] }[]) {
@@ -41,12 +41,12 @@ export class Topology {
     this.nodes = [...new Set(lists.flat())].sort();
   }
 
-  /** The nodes that hold a slot, best first; none for a slot that the table leaves out. */
+  /** Returns the replicas of a slot in preference order, or none if the map omits the slot. */
   nodesOf(slot: number): readonly string[] {
     return this.#lists[this.#listOf[slot]!]!;
   }
 
-  /** Whether both say the same of every slot. */
+  /** Returns true if both maps have the same replicas for every slot. */
   equals(other: Topology): boolean {
     const placeHere = new Int32Array(other.#lists.length);
     for (const [words, place] of other.#places) placeHere[place] = this.#places.get(words) ?? -1;
@@ -64,8 +64,8 @@ function malformed(): DureError {
 }
 
 /**
- * Reads the answer to `CLUSTER SLOTS`.
- * @param askedHost stands for a node that tells no host of its own
+ * Parses the reply to `CLUSTER SLOTS`.
+ * @param queriedHost used for a node that reports an empty host
  * @throws DureError `protocol`
  */
 export function readTopology(reply: RespValue, askedHost: string): Topology {
@@ -89,12 +89,12 @@ function addressOf(node: RespValue, askedHost: string): string {
   return address;
 }
 
-/** `host:port`, with brackets round an IPv6 address. */
+/** Formats `host:port`, with brackets around an IPv6 address. */
 export function joinAddress(host: string, port: number): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** Host and port of `host:port` or `[v6]:port`; undefined if it is not that. */
+/** Parses `host:port` or `[v6]:port`. Returns undefined if it is malformed. */
 export function splitAddress(address: string): { host: string; port: number } | undefined {
   const match = /^(?:\[([^\]]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(address);
   const port = Number(match?.[3]);
@@ -102,7 +102,7 @@ export function splitAddress(address: string): { host: string; port: number } | 
   return { host: (match[1] ?? match[2])!, port };
 }
 
-/** The slot of a key that is text: that of its bytes in UTF-8. */
+/** Returns the hash slot of a key's UTF-8 encoding. */
 export function slotOfText(key: string): number {
   for (let i = 0; i < key.length; i++) {
     if (key.charCodeAt(i) >= 0x80) return slotOf(byteString(utf8Bytes(key)));

@@ -1,9 +1,9 @@
 /**
- * Transactions of a space: changes of keys in one slot, done as a whole or not at all.
+ * Client transactions: atomic changes to keys of one slot.
  *
- * There are two ways to say one. A list of operations is sent as it stands. A function reads keys and notes what is to be
- * written; that is sent with the versions that it has read, and if one of them is old by then the function runs again
- * (optimistic concurrency control, as WATCH does it).
+ * A transaction is given as an array of operations, which is sent as is, or as a function. The function reads
+ * keys and buffers writes, which are sent with the versions it read as preconditions. If one of those is out
+ * of date, the function runs again (optimistic concurrency control, like WATCH).
  */
 
 import { utf8Bytes } from '../src/base/bytes.ts';
@@ -18,32 +18,38 @@ import type { Resolver } from './resolver.ts';
 import { slotOfText } from './topology.ts';
 import { shared } from './within.ts';
 
-/** A change of one element of a collection: of a hash, a list or a set. */
+/**
+ * An operation on one element of a hash (`set`, `unset`), a list (`push`, `shift`) or a set (`add`,
+ * `remove`). The operation's property holds the key.
+ */
 export type ElementOperation<T> =
   | { readonly set: string; readonly field: string; readonly value: T }
   | { readonly unset: string; readonly field: string }
-  /** Adds to the end of a list. */
+  /** Appends a value to a list. */
   | { readonly push: string; readonly value: T }
-  /** Takes the first value of a list. */
+  /** Removes and returns the first value of a list. */
   | { readonly shift: string }
   | { readonly add: string; readonly value: T }
   | { readonly remove: string; readonly value: T };
 
-/** One operation of a transaction. `check` changes nothing: the key is as it says, or nothing at all is done. */
+/** One operation of a transaction. A `check` is a precondition: if it does not hold, nothing is written. */
 export type TransactionOperation<T> =
   | ElementOperation<T>
   | { readonly get: string }
   | { readonly put: string; readonly value: T; readonly ttlMs?: number | undefined }
   | { readonly delete: string }
-  /** Adds to a whole number, 0 where there is none. */
+  /** Adds `by` (default 1) to an integer, treating a missing key as 0. */
   | { readonly increment: string; readonly by?: number | undefined }
   | { readonly check: string; readonly exists: boolean }
-  /** The key holds the bytes that the codec makes of this value. */
+  /** Requires that the key holds exactly the encoding of `value`. */
   | { readonly check: string; readonly value: T }
-  /** Nobody wrote the key since `getVersions` gave this context. */
+  /** Requires that the key has not been written since `getVersions` returned this context. */
   | { readonly check: string; readonly context: Context };
 
-/** What an operation gives: a get or shift the value, an increment the sum, a push the length, add and remove how many were changed. */
+/**
+ * The result of an operation: the value for `get` and `shift`, the new value for `increment`, the new length
+ * for `push`, and the number of members changed for `add` and `remove`.
+ */
 export type TransactionResult<T, O> = O extends { readonly get: string } | { readonly shift: string }
   ? T | undefined
   : O extends Readonly<Record<'increment', string> | Record<'push', string>>
@@ -57,18 +63,20 @@ export type TransactionResults<T, O extends readonly TransactionOperation<T>[]> 
 };
 
 export interface TransactionOptions<T> extends CallOptions {
-  /** Of all its keys. Default: that of the space, else the policy of each key. */
+  /**
+   * The consistency for all keys of the transaction. Default: that of the space, otherwise each key's policy.
+   */
   readonly consistency?: Consistency | undefined;
-  /** For keys that a function reads. */
+  /** Merges the siblings of keys that a transaction function reads. Default: the space's resolver. */
   readonly merge?: Resolver<T> | undefined;
 }
 
-/** What a transaction needs of its space. */
+/** The operations of a space that transactions use. */
 export interface TransactionHost<T> {
   readonly deadlineMs: number;
   /** See `Store`. */
   readonly isOneSlot: boolean;
-  /** A key with the prefix of the space. */
+  /** Returns the key with the prefix of the space. */
   full(key: string): string;
   encode(value: T): Uint8Array;
   decode(bytes: Uint8Array | null): T | undefined;
@@ -78,7 +86,7 @@ export interface TransactionHost<T> {
   readonly ttlMs: number | undefined;
 }
 
-/** Runs of one function, after which it is left to the program whether to go on. */
+/** Maximum number of runs of a transaction function. After that the application decides whether to retry. */
 const runsMax = 64;
 const conflictBaseMs = 2;
 const conflictLimitMs = 200;
@@ -147,7 +155,7 @@ const reasons: Readonly<Partial<Record<RawStep['word'], string>>> = {
   VALUE: 'has another value',
 };
 
-/** What a transaction fails with that wrote nothing. */
+/** Returns the error for a transaction that was aborted by failed steps. */
 function failure(
   steps: readonly RawStep[],
   { failed }: RawTransacted,
@@ -166,9 +174,11 @@ function failure(
   return new PreconditionError(`${words.join(', ')}; nothing was written`, operations ?? []);
 }
 
-/** A key was not as a transaction expects. */
+/**
+ * A precondition of a transaction did not hold, and nothing was written. Its `code` is `precondition-failed`.
+ */
 export class PreconditionError extends DureError {
-  /** The places of the checks in the list, from 0. */
+  /** Zero-based indexes of the failed checks in the array of operations. Empty for a transaction function. */
   readonly failed: readonly number[];
 
   constructor(message: string, failed: readonly number[], retryable = false) {
@@ -177,14 +187,14 @@ export class PreconditionError extends DureError {
   }
 }
 
-/** Carries out a list. */
+/** Executes a transaction given as an array of operations. */
 export async function transactList<T>(
   host: TransactionHost<T>,
   operations: readonly TransactionOperation<T>[],
   options: TransactionOptions<T>,
 ): Promise<(T | number | undefined)[]> {
   const steps: RawStep[] = [];
-  /** Where the steps of each operation begin. */
+  /** Index of the first step of each operation. */
   const starts: number[] = [];
   for (const operation of operations) {
     starts.push(steps.length);
@@ -194,7 +204,7 @@ export async function transactList<T>(
   if (!host.isOneSlot) checkSlot(steps);
   const transacted = await host.transact(steps, options);
   if (transacted.failed.length > 0) {
-    // What can fail is the one step of its operation.
+    // Only single-step operations can fail, so every failed step is in `starts`.
     const failed = transacted.failed.map((place) => starts.indexOf(place));
     throw failure(steps, transacted, failed);
   }
@@ -211,12 +221,15 @@ export async function transactList<T>(
   });
 }
 
-/** What the function of a transaction is given: it reads at once, and what it writes is done when it has ended. */
+/**
+ * The handle passed to a transaction function. Reads are executed immediately; writes are buffered and
+ * committed atomically when the function returns.
+ */
 export class Transaction<T> {
   readonly #host: TransactionHost<T>;
   readonly #options: () => TransactionOptions<T>;
   readonly #reads: Map<string, Promise<RawVersions>> = new Map();
-  /** What was put (undefined: deleted), by key. */
+  /** Buffered values by key; undefined for a delete. */
   readonly #written: Map<string, T | undefined> = new Map();
   readonly #changed: Set<string> = new Set();
   readonly #expected: RawStep[] = [];
@@ -228,7 +241,12 @@ export class Transaction<T> {
     this.#options = options;
   }
 
-  /** The value of a key, as this transaction leaves it so far; undefined if it has none. */
+  /**
+   * Returns the value of a key, or undefined if it does not exist. It sees this transaction's own puts and
+   * deletes. The commit succeeds only if the key is unchanged.
+   * @throws DureError `invalid` after an `increment` or `change` of the key, whose result is not known until
+   *   the commit
+   */
   async get(key: string): Promise<T | undefined> {
     const full = this.#host.full(key);
     if (this.#changed.has(full)) {
@@ -241,7 +259,7 @@ export class Transaction<T> {
       read = this.#host.versions(full, options);
       this.#reads.set(full, read);
       const { values, context } = await read;
-      // A context stays the same when a value expires.
+      // Expiry does not change the context, so existence is checked separately.
       if (values.length === 0) this.#expected.push({ key: full, word: 'ABSENT' });
       else
         this.#expected.push({ key: full, word: 'VERSION', argument: context }, { key: full, word: 'EXISTS' });
@@ -263,14 +281,20 @@ export class Transaction<T> {
     this.#changed.delete(full);
   }
 
-  /** Adds to a whole number, 0 where there is none: without reading it, so that others may do so too. */
+  /**
+   * Adds `by` to an integer, treating a missing key as 0. It does not read the key, so concurrent increments
+   * do not conflict.
+   */
   increment(key: string, by = 1): void {
     const full = this.#host.full(key);
     this.#steps.push(stepOfIncrement(full, by));
     this.#changed.add(full);
   }
 
-  /** Changes one element of a collection, without reading the rest: `transaction.change({ push: 'jobs', value: job })`. */
+  /**
+   * Changes one element of a collection without reading it:
+   * `transaction.change({ push: 'jobs', value: job })`.
+   */
   change(operation: ElementOperation<T>): void {
     checkNames(operation, STEP_NAMES);
     const step = stepOfElement(this.#host, operation);
@@ -284,7 +308,7 @@ export class Transaction<T> {
   }
 }
 
-/** Runs a function until what it read is still so when what it writes is written. */
+/** Runs a transaction function and commits its writes, retrying with backoff on conflict. */
 export async function transactFunction<T, R>(
   host: TransactionHost<T>,
   change: (transaction: Transaction<T>) => R | Promise<R>,

@@ -1,6 +1,6 @@
 /**
- * Nodes as URLs, as other clients of Redis take them: `redis://user:password@host:port/3`, and `rediss://` for TLS. What they say
- * stands for the options of the same names; these count more.
+ * Parses Redis URLs in `nodes`: `redis://user:password@host:port/3`, or `rediss://` for TLS. Explicit options
+ * take precedence over the values in a URL.
  */
 
 import { invalid } from './errors.ts';
@@ -20,7 +20,10 @@ function decoded(text: string, url: string): string | undefined {
 
 const urlPattern = /^redis(s?):\/\/(?:([^:@/]*)(?::([^@/]*))?@)?([^@/]+)(?:\/(\d*))?$/;
 
-/** @throws DureError `invalid`, which shows no password */
+/**
+ * Replaces the URLs in `nodes` with addresses, and fills in the options that they specify.
+ * @throws DureError `invalid`, with the password masked
+ */
 export function withoutUrls<T>(options: ConnectOptions<T>): ConnectOptions<T> {
   if (!Array.isArray(options?.nodes)) return options;
   let said: Partial<ConnectOptions<T>> = {};

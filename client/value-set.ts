@@ -1,6 +1,6 @@
 /**
- * Sets: each value is there once. Two values are the same if the codec writes the same bytes for them; for JSON that makes
- * `{ a: 1, b: 2 }` and `{ b: 2, a: 1 }` two.
+ * Typed Redis sets. Two values are equal if their encodings are equal, so with JSON `{ a: 1, b: 2 }` and
+ * `{ b: 2, a: 1 }` are different members.
  */
 
 import { type ChangeOptions, Collection, numberOf, type ReadOptions, wholeText } from './collection.ts';
@@ -12,23 +12,35 @@ export class ValueSet<T> extends Collection<T> {
     return numberOf(await this.read(['SCARD', this.key], options));
   }
 
-  /** Adds a value. @returns whether it is new */
+  /**
+   * Adds a value (SADD).
+   * @returns true if it was not already in the set
+   */
   async add(value: T, options?: ChangeOptions): Promise<boolean> {
     return (await this.addMany([value], options)) === 1;
   }
 
-  /** Adds values. @returns how many are new */
+  /**
+   * Adds values (SADD).
+   * @returns the number of values that were not already in the set
+   */
   async addMany(values: readonly T[], options?: ChangeOptions): Promise<number> {
     if (values.length === 0) return 0;
     return numberOf(await this.change(['SADD', this.key, ...this.#encoded(values)], true, options));
   }
 
-  /** Removes a value. @returns whether it was there */
+  /**
+   * Removes a value (SREM).
+   * @returns true if it was in the set
+   */
   async delete(value: T, options?: ChangeOptions): Promise<boolean> {
     return (await this.deleteMany([value], options)) === 1;
   }
 
-  /** Removes values. @returns how many were there */
+  /**
+   * Removes values (SREM).
+   * @returns the number of values that were in the set
+   */
   async deleteMany(values: readonly T[], options?: ChangeOptions): Promise<number> {
     if (values.length === 0) return 0;
     return numberOf(await this.change(['SREM', this.key, ...this.#encoded(values)], true, options));
@@ -38,33 +50,33 @@ export class ValueSet<T> extends Collection<T> {
     return numberOf(await this.read(['SISMEMBER', this.key, this.encode(value)], options)) === 1;
   }
 
-  /** All values, in the order of their bytes. */
+  /** Returns all values, in byte order of their encodings (SMEMBERS). */
   async values(options?: ReadOptions): Promise<T[]> {
     return this.decodeAll(await this.read(['SMEMBERS', this.key], options));
   }
 
-  /** Takes a value by chance; undefined if there is none. */
+  /** Removes and returns a random value, or undefined if the set is empty (SPOP). */
   async pop(options?: ChangeOptions): Promise<T | undefined> {
     return this.decodeTaken(await this.change(['SPOP', this.key], false, options));
   }
 
-  /** Some values by chance, none twice. */
+  /** Returns up to `count` distinct random values without removing them (SRANDMEMBER). */
   async random(count: number, options?: ReadOptions): Promise<T[]> {
     const words = ['SRANDMEMBER', this.key, wholeText('count', Math.max(0, count))];
     return this.decodeAll(await this.read(words, options));
   }
 
-  /** What is in this set or in another. */
+  /** Returns the values that are in this set or in any of `others` (SUNION). */
   union(others: readonly ValueSet<T>[], options?: ReadOptions): Promise<T[]> {
     return this.#combined('SUNION', others, options);
   }
 
-  /** What is in all of them. */
+  /** Returns the values that are in this set and in all of `others` (SINTER). */
   intersection(others: readonly ValueSet<T>[], options?: ReadOptions): Promise<T[]> {
     return this.#combined('SINTER', others, options);
   }
 
-  /** What is in this set and in none of the others. */
+  /** Returns the values that are in this set and in none of `others` (SDIFF). */
   difference(others: readonly ValueSet<T>[], options?: ReadOptions): Promise<T[]> {
     return this.#combined('SDIFF', others, options);
   }

@@ -1,7 +1,7 @@
 /**
- * Commands that wait until there is something for them (BLPOP and its like): asked again and again until something came, the time is over
- * or the signal is aborted. A wait that is ended is ended where it waits: what was taken in the last moment is given to the caller, and
- * not lost.
+ * Runs blocking commands (BLPOP and similar) as a series of bounded attempts, until there is a result, the
+ * timeout passes or the signal is aborted. Cancellation unblocks the command at the node, so an element
+ * popped at the last moment is returned instead of lost.
  */
 
 import type { RespValue } from '../src/resp/value.ts';
@@ -9,16 +9,20 @@ import { repeatWaitMs } from './backoff.ts';
 import { DureError } from './errors.ts';
 import type { WaitingCommand } from './operations.ts';
 
-/** Asks once, for at most `ms` milliseconds or until `hand` is stopped. @returns null for nothing. @throws DureError */
+/**
+ * One attempt, which blocks for at most `ms` milliseconds or until `handle` is stopped.
+ * @returns null if there was no result
+ * @throws DureError
+ */
 export type WaitAttempt = (command: WaitingCommand, ms: number, hand: WaitHand) => Promise<RespValue>;
 
 const now = (): number => performance.now();
 
 export class Waits {
-  /** So long an attempt waits, milliseconds. */
+  /** Maximum time that one attempt blocks. */
   readonly #attemptMs: number;
   readonly #hands: Set<WaitHand> = new Set();
-  /** Why there are no waits any more. */
+  /** The reason for closing, once closed. */
   #closed: string | undefined;
 
   constructor(attemptMs: number) {
@@ -52,7 +56,7 @@ export class Waits {
     attempt: WaitAttempt,
   ): Promise<RespValue> {
     const outcome = command.isWrite ? 'fail' : 'none';
-    /** Attempts in a row that failed for now, and why the last one did. */
+    /** The number of consecutive retryable failures, and the last of them. */
     let failures = 0;
     let problem: DureError | undefined;
     for (let isFirst = true; ; isFirst = false) {
@@ -78,7 +82,7 @@ export class Waits {
     }
   }
 
-  /** Ends all waits, and gives them so long to come to their end, milliseconds. */
+  /** Cancels all blocking commands, and waits up to `graceMs` for them to finish. */
   async close(reason: string, graceMs: number): Promise<void> {
     this.#closed = reason;
     for (const hand of this.#hands) hand.stop();
@@ -87,9 +91,9 @@ export class Waits {
   }
 }
 
-/** What a wait does just now can be stopped by it. */
+/** Interrupts the current attempt or backoff delay of a blocking command. */
 export class WaitHand {
-  /** Ends what is being done; nothing if it is not set. */
+  /** Set by each attempt or delay to the function that interrupts it. */
   stop: () => void = () => {};
 
   pause(ms: number): Promise<void> {

@@ -1,13 +1,13 @@
-/** Limits of one's own: on the time of several calls together, and on waiting for somebody else's answer. */
+/** Deadline helpers: one deadline across several calls, and a caller's own deadline on a shared promise. */
 
 import { DureError } from './errors.ts';
 
-/** Deadlines reach no further, milliseconds: a timer does not either. */
+/** The longest deadline, which is the longest delay that `setTimeout` supports. */
 export const deadlineMsMax: number = 2 ** 31 - 1;
 
 /**
- * One deadline for an operation that makes several calls, one after the other.
- * @returns a function that gives the options of the next call, with the time that is left
+ * Shares one deadline among the sequential calls of an operation.
+ * @returns a function that returns the options for the next call, with the remaining time as `deadlineMs`
  */
 export function shared<T extends { readonly deadlineMs?: number | undefined }>(
   options: T | undefined,
@@ -18,12 +18,12 @@ export function shared<T extends { readonly deadlineMs?: number | undefined }>(
   return () => ({ ...options!, deadlineMs: deadlineMs - (performance.now() - startedAt) });
 }
 
-/** The limit that was hit was that of the one who waits. */
+/** The caller's own deadline or signal ended the wait; the awaited promise did not fail. */
 export class OwnLimitError extends DureError {}
 
 /**
- * What `answer` gives, if it comes in time.
- * @throws OwnLimitError after `deadlineMs`, or when `signal` is aborted
+ * Waits for a promise, subject to a deadline and a signal.
+ * @throws CallerLimitError after `deadlineMs`, or when `signal` is aborted
  */
 export function within<T>(
   answer: Promise<T>,

@@ -1,21 +1,21 @@
-/** What an embedded node tells the application, and how it is taken from what a node writes to its log. */
+/** The events of an embedded node, and the log adapter that derives some of them from log entries. */
 
 import type { Emitter } from '../client/events.ts';
 import type { Log, LogFields, LogLevel } from '../src/ports/log.ts';
 
-/** The events of a node and what comes with them. */
+/** The events of an embedded node and their payloads. */
 export interface NodeEvents {
-  /** Its storage failed: every call is rejected from now on, and the node leaves the cluster. Told once. */
+  /** The node's storage failed. All calls are rejected from now on, and the node shuts down. Emitted once. */
   failed: { readonly reason: string };
-  /** Requests are sent to a member again (`live`), or no longer. */
+  /** A member became reachable (`live` is true) or unreachable from this node. */
   member: { readonly id: string; readonly live: boolean; readonly reason: string };
-  /** Something that a person must act on; docs/operating/monitoring.md has the list. */
+  /** A condition that needs an operator's attention. docs/operating/monitoring.md lists the alarms. */
   alarm: { readonly event: string; readonly fields: LogFields };
-  /** It is closed: nothing of it is left. Told once. */
+  /** The node has shut down and released all its resources. Emitted once. */
   closed: { readonly reason: string };
 }
 
-/** A log that passes everything on, and tells listeners what is an event. */
+/** A `Log` that forwards every entry, and emits the `alarm` and `member` events. */
 export class EventLog implements Log {
   readonly #log: Log;
   readonly #emitter: Emitter<NodeEvents>;
@@ -38,7 +38,9 @@ export class EventLog implements Log {
     }
   }
 
-  /** Afterwards: the node is in the middle of something now, and a listener may call it. */
+  /**
+   * Emits in a microtask: the node is in the middle of an operation, and a listener may call back into it.
+   */
   #tell<K extends keyof NodeEvents>(name: K, event: NodeEvents[K]): void {
     queueMicrotask(() => this.#emitter.emit(name, event));
   }

@@ -1,6 +1,7 @@
 /**
- * `dure`: a node of a cluster inside of an application. What a program needs is exported here; docs/coding/embedding.md tells
- * how to use it. The words for values, conflicts, consistency and errors are those of `dure/client`.
+ * `dure`: a cluster node embedded in an application's process. This file exports the whole public API;
+ * docs/coding/embedding.md is the guide. Codecs, resolvers, consistency options and errors are the same as in
+ * `dure/client`.
  */
 
 export type { RetryBudgetOptions } from '../client/backoff.ts';

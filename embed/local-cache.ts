@@ -1,6 +1,6 @@
 /**
- * The near cache of an embedded node: values of keys that this process holds no replica of. The node tells when they are old,
- * as it tells its clients.
+ * The near cache of an embedded node, for keys that have no replica in this process. It is invalidated by the
+ * same tracking mechanism as the caches of Redis clients.
  */
 
 import { NearCache, type NearCacheOptions } from '../client/near-cache.ts';
@@ -21,7 +21,10 @@ export class LocalCache implements CachingClient {
     this.#isTracking = options.tracking !== false;
   }
 
-  /** Resolves when the other nodes know that there is a cache. If one cannot tell, values go by their age alone. */
+  /**
+   * Registers the cache for tracking, and resolves once the other nodes know of it. If a node cannot send
+   * invalidations, only the TTL bounds staleness.
+   */
   begin(): Promise<void> {
     if (!this.#isTracking) return Promise.resolve();
     return new Promise((resolve) => this.#node.tracking.begin(this, [], () => resolve()));
@@ -32,12 +35,12 @@ export class LocalCache implements CachingClient {
     this.near.clear();
   }
 
-  /** A key, as it is stored, is about to be read. */
+  /** Tracks a stored key that is about to be read. */
   reads(key: ByteString): void {
     if (this.#isTracking && !this.holds(key)) this.#node.tracking.track(this, key);
   }
 
-  /** Whether the value lies in this process anyway. */
+  /** Returns true if this node is a replica of the key. */
   holds(key: ByteString): boolean {
     const { table, id } = this.#node;
     return table.isReplica(slotOf(key), id);

@@ -1,8 +1,10 @@
 /**
- * A call on the node in this process, from the moment the application asks until its promise is settled. The node
- * answers each attempt within its own deadline; what is decided here is whether to try again, as in the client
- * (`client/engine.ts`): what was certainly not done, after a wait, within the budget; what may have been done, if the
- * operation may be repeated.
+ * A call on the embedded node, from the application's request until its promise settles.
+ *
+ * The node answers every attempt within its own request timeout, so this class only decides whether to retry.
+ * The rules are the client's (`client/engine.ts`): an attempt that was certainly not executed is retried with
+ * backoff, within the retry budget. One with an unknown outcome is retried only if the operation is
+ * repeatable.
  */
 
 import { NOT_DONE, repeatWaitMs } from '../client/backoff.ts';
@@ -13,20 +15,23 @@ import { ERROR_WORDS, replyOfError } from '../src/commands/core/error-replies.ts
 
 export type Done<T> = (error: Error | undefined, value: T) => void;
 
-/** What is asked of the node. */
+/** A request to the node, which `LocalCall` may run several times. */
 export interface Attempt<T> {
   readonly isWrite: boolean;
-  /** Whether it may be done again although it may have been done already. */
+  /** True if it may be retried even when an earlier attempt may have been applied. */
   readonly isRepeatable: boolean;
-  /** @param timeoutMs what is left of the time; undefined if that is more than the node takes anyway */
+  /**
+   * Runs one attempt.
+   * @param timeoutMs the remaining time; undefined if it exceeds the node's own request timeout
+   */
   run(timeoutMs: number | undefined, done: Done<T>): void;
 }
 
-/** What a call asks of the store. */
+/** The part of `LocalStore` that a call uses. */
 export interface CallHost {
-  /** Why no attempt can help any more; undefined when the node serves. */
+  /** Returns the error for a closed or failed node, or undefined while the node is serving. */
   gone(outcome: Outcome): DureError | undefined;
-  /** Takes one repetition from the budget. */
+  /** Spends one retry, if the attempt limit and the retry budget allow it. */
   mayRepeat(attempts: number): boolean;
   settled(call: LocalCall<unknown>, failed: boolean): void;
   readonly requestTimeoutMs: number;
@@ -41,7 +46,7 @@ export class LocalCall<T> {
   readonly #reject: (error: Error) => void;
   #attempts = 0;
   #isUnderWay = false;
-  /** Some attempt may have been applied, or may be later. */
+  /** True if an earlier attempt may have been applied, or may still be. */
   #mayBeApplied = false;
   #settled = false;
   #timer: NodeJS.Timeout | undefined;
@@ -79,13 +84,13 @@ export class LocalCall<T> {
     );
   }
 
-  /** Gives up: the node is going. */
+  /** Fails the call if the node is closed or has failed. */
   end(): void {
     const gone = this.#host.gone(this.#outcome);
     if (gone !== undefined) this.#settle(gone);
   }
 
-  /** What a failure now would mean for the data. */
+  /** The outcome to report if the call failed now. */
   get #outcome(): Outcome {
     if (!this.#attempt.isWrite) return 'none';
     return this.#mayBeApplied || this.#isUnderWay ? 'unknown' : 'fail';
@@ -123,7 +128,10 @@ export class LocalCall<T> {
   };
 }
 
-/** What the node reported, as the application sees it: its code, but for the one that clients know by another. */
+/**
+ * Converts a node's error to a `DureError`. The code is kept, except that `siblings` becomes `SIBLINGS` as in
+ * the client.
+ */
 export function errorOf(error: CodedError, outcome: Outcome, retryable: boolean): DureError {
   if (error.code === 'siblings') {
     const message = 'the key has several values, written concurrently: give `merge`, or use getVersions';

@@ -1,6 +1,6 @@
 /**
- * Commands that the application makes of its collections: carried out by the handlers that clients' commands have, on the node itself. There
- * is no connection between, and errors are those of the node.
+ * Executes the application's collection commands with the same handlers that serve Redis clients, but without
+ * a connection. Failures are reported as the node's own errors instead of RESP error replies.
  */
 
 import { NOT_DONE } from '../client/backoff.ts';
@@ -33,7 +33,7 @@ import { ErrorReply, NULL_ARRAY, PackedMapReply, type RespValue } from '../src/r
 import { type Done, errorOf } from './local-call.ts';
 
 const table = new CommandTable(COMMANDS, HANDLERS, new Map());
-/** How often those who wait are looked after, milliseconds. */
+/** Polling interval for blocked commands. */
 const pollMs = 5;
 
 const link = {
@@ -45,7 +45,7 @@ const link = {
   ...{ inputBytesQueued: 0, outputBytesQueued: 0, inputBytes: 0, outputBytes: 0 },
 };
 
-/** A command whose failure is told as the node reports it, and not in the words for clients. */
+/** A command call that reports a failure as a `CodedError` instead of a RESP error reply. */
 class OwnCall extends Call {
   readonly #done: Done<RespValue>;
 
@@ -67,7 +67,7 @@ export class LocalCommands {
   readonly #database: number;
   readonly #context: CommandContext;
   readonly #waiting: WaitingClients;
-  /** Of all commands that do not wait. */
+  /** Shared by all non-blocking commands. */
   readonly #session: Session;
   #checks: (() => boolean)[] = [];
   #timer: NodeJS.Timeout | undefined;
@@ -113,7 +113,7 @@ export class LocalCommands {
     this.#run(words, options, outcome, done, this.#session, undefined);
   }
 
-  /** Carries out a command that waits, until it is done or `hand` is stopped. */
+  /** Executes a blocking command until it completes or `handle` is stopped. */
   wait(
     words: readonly Word[],
     options: RequestOptions,
@@ -166,7 +166,7 @@ export class LocalCommands {
     }
   }
 
-  /** Nobody waits any more. */
+  /** Stops polling for blocked commands. */
   close(): void {
     clearInterval(this.#timer);
     this.#checks = [];
@@ -178,7 +178,7 @@ function commandOf(args: readonly Uint8Array[]): Command {
   return command.subcommands === undefined ? command : findSubcommand(command, args[1]!)!;
 }
 
-/** What a command refused; `UNKNOWN` says itself that it may have been done. */
+/** Converts an error reply to a `DureError`. `UNKNOWN` always has an unknown outcome. */
 function refusalOf({ code, text }: ErrorReply, outcome: Outcome): DureError {
   return new DureError(code, code === 'UNKNOWN' ? 'unknown' : outcome, NOT_DONE.has(code), text);
 }

@@ -1,4 +1,7 @@
-/** Publish and subscribe from within a node: its clients' subscriptions are one kind, the application's another. */
+/**
+ * Publish/subscribe for an embedded node. The application subscribes through the same interface as the node's
+ * Redis clients.
+ */
 
 import { DureError } from '../client/errors.ts';
 import type { Subscription } from '../client/subscription.ts';
@@ -18,7 +21,7 @@ export class LocalMessages {
     this.#pubsub = pubsub;
   }
 
-  /** Resolves when all nodes that are reached know of it. */
+  /** Registers a subscription. Resolves once all reachable nodes know of it. */
   async begin(subscription: Subscription<unknown>): Promise<void> {
     const { topics } = subscription;
     const names = [
@@ -26,7 +29,7 @@ export class LocalMessages {
       [TOPIC_PATTERN, topics.patterns.map(nameOf)],
     ] as const;
     const subscriber: Subscriber = {
-      // The bytes are the node's own.
+      // Copy the payload, which the node owns.
       take: ({ kind, name, channel, payload }) => {
         const pattern = kind === TOPIC_PATTERN ? textOf(name) : undefined;
         subscription.take(textOf(channel), pattern, new Uint8Array(payload));
@@ -41,7 +44,7 @@ export class LocalMessages {
       const error = await new Promise<CodedError | undefined>((resolve) => {
         this.#pubsub.subscribe(kind, some, subscriber, resolve);
       });
-      // It was ended while others were told: what began since is to end as well.
+      // The subscription ended while it was being propagated, so undo what was just registered.
       if (subscription.isEnded) this.#pubsub.unsubscribe(kind, some, subscriber);
       if (error === undefined) continue;
       subscription.end();

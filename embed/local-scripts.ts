@@ -1,4 +1,7 @@
-/** Scripts that the application runs: they go to the coordinator of their slot as those of clients do, without a command. */
+/**
+ * Runs the application's scripts on an embedded node. Like those of Redis clients, they are executed by the
+ * coordinator of their slot, but they skip the command layer.
+ */
 
 import { createHash, randomInt } from 'node:crypto';
 import { DureError, invalid } from '../client/errors.ts';
@@ -18,7 +21,10 @@ const libraries = new LibraryBook({ sha1 });
 
 type Callable = Pick<ScriptRun, 'script' | 'name' | 'isReadOnly'>;
 
-/** What is to be run. @throws DureError for a function that no node knows */
+/**
+ * Resolves a declared script or function to the code to run.
+ * @throws DureError if the function is not loaded, or may write although it was declared read-only
+ */
 function callableOf(node: NodeApi, { lua, functionName, isReadOnly }: Script<number, unknown>): Callable {
   if (lua !== undefined) {
     const { body, isReadOnly: saysSo } = readScript(lua);
@@ -41,11 +47,14 @@ function callableOf(node: NodeApi, { lua, functionName, isReadOnly }: Script<num
 export interface LocalRun {
   readonly node: NodeApi;
   readonly database: number;
-  /** Has the node carry out the program of that name. */
+  /** Executes the encoded script as an update on the node. */
   update(args: readonly Uint8Array[]): Promise<UpdateReply>;
 }
 
-/** Runs a script. @throws DureError */
+/**
+ * Runs a script and publishes the messages that it produced.
+ * @throws DureError
+ */
 export async function runLocally(
   { node, database, update }: LocalRun,
   script: Script<number, unknown>,

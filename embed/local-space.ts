@@ -1,4 +1,4 @@
-/** A space of an embedded node: what every space can do, and a look at what lies in this process. */
+/** A space of an embedded node. It adds `peek`, a synchronous read of the local replica. */
 
 import type { Codec } from '../client/codec.ts';
 import type { Consistency } from '../client/consistency.ts';
@@ -6,7 +6,7 @@ import { DureError } from '../client/errors.ts';
 import { Space, type SpaceOptions } from '../client/space.ts';
 import type { LocalStore } from './local-store.ts';
 
-/** What `peek` found: `value` is undefined for no such key. */
+/** The result of `peek`. `value` is undefined if the key does not exist. */
 export interface Peeked<T> {
   readonly value: T | undefined;
 }
@@ -24,11 +24,11 @@ export class LocalSpace<T> extends Space<T> {
   }
 
   /**
-   * What the replica in this process holds of a key, at once: the answer that a get with R=1 would give here,
-   * whatever the policy of the key. It may be older than an acknowledged write.
-   *
-   * @returns undefined when this replica cannot tell: the node holds no replica of the key, a write of it is not
-   *   durable yet, it has siblings, or the node may have lost rows; then use `get`
+   * Synchronously reads a key from the replica in this process, like a `get` with R=1, regardless of the
+   * key's policy. The value may be stale: it can miss an acknowledged write.
+   * @returns undefined if the local replica cannot answer, in which case use `get`. This happens if the node
+   *   is not a replica of the key, a write of it is not yet durable, it has siblings, or the node may have
+   *   lost data.
    */
   peek(key: string): Peeked<T> | undefined {
     const bytes = this.#store.peek(oneReplica, this.prefix + key);

@@ -1,8 +1,9 @@
 /**
- * The store of an embedded node: operations on keys go to the node in this process.
+ * The `Store` of an embedded node: key operations go directly to the node in this process.
  *
- * What one replica may answer, and this node is one, is read at once (`NodeApi.readNow`): no request is made, no frame
- * sent, no turn waited for. Everything else is a request to the node, as the RESP and HTTP servers make it.
+ * A read that needs only one replica is served synchronously if this node is a replica (`NodeApi.readNow`),
+ * with no request, network message or event-loop iteration. Everything else becomes an ordinary request, like
+ * those of the RESP and HTTP servers.
  */
 
 import { setImmediate as turn } from 'node:timers/promises';
@@ -40,24 +41,26 @@ import { LocalCommands } from './local-commands.ts';
 import { runLocally } from './local-scripts.ts';
 import { LocalTerms } from './local-terms.ts';
 
-/** Counts since the node was made, of the calls of the application. */
+/**
+ * Metrics of the application's calls on an embedded node. Counters are cumulative since the node was created.
+ */
 export interface NodeMetrics {
-  /** Calls that became a request to the node: all that were not answered at once. */
+  /** Calls that became a request to the node, which excludes `localReads`. */
   readonly requests: number;
-  /** Gets and peeks that were answered from the replica in this process, at once. */
+  /** Gets and peeks served synchronously from the local replica. */
   readonly localReads: number;
   readonly failures: number;
   readonly retries: number;
-  /** Repetitions that were wanted and not made, because the budget was used up. */
+  /** Retries skipped because the retry budget was exhausted or the call reached its attempt limit. */
   readonly retriesRefused: number;
-  /** Siblings that were merged and written back, and writings back that failed. */
+  /** Merged siblings that were written back. `mergesFailed` counts the write-backs that failed. */
   readonly mergesWritten: number;
   readonly mergesFailed: number;
   readonly callsUnderWay: number;
-  /** Gets of keys that lie elsewhere, with a near cache. */
+  /** Near cache hits. The cache holds only keys that have no local replica. */
   readonly nearHits: number;
   readonly nearMisses: number;
-  /** Those that were answered by another get of the same key that was under way. */
+  /** Gets that were coalesced with an in-flight get of the same key. */
   readonly nearShared: number;
 }
 
@@ -66,18 +69,18 @@ export interface LocalStoreOptions {
   readonly callsMax: number;
   readonly retryBudget: RetryBudgetOptions;
   readonly database?: number;
-  /** What the node gives a request that has no deadline of its own, milliseconds. */
+  /** The node's timeout for a request that has no deadline of its own. */
   readonly requestTimeoutMs: number;
   readonly cache?: LocalCache | undefined;
   readonly scripts: ScriptsContext;
 }
 
-/** So long a command waits before it is made again, milliseconds. */
+/** Maximum time that one attempt of a blocking command blocks before it is reissued. */
 const waitMsMax = 60_000;
 const pageKeysMax = 10_000;
-/** Gets, after which the event loop is let go round. */
+/** Number of gets after which the store yields to the event loop. */
 const readsInARowMax = 1024;
-/** Wall time from which on a value is gone, milliseconds: no row can say more (48 bits). */
+/** The latest expiry time that a row can store: 48 bits of wall-clock milliseconds. */
 const expireAtMax = 2 ** 48 - 1;
 const wrongType = 'the key holds a value of another kind';
 
@@ -109,7 +112,7 @@ export class LocalStore implements Store, CallHost {
   #readsInARow = 0;
   #failure: string | undefined;
   #closed = false;
-  /** Told once when the last call under way has ended. */
+  /** Called when the last in-flight call settles during `close`. */
   #idle: (() => void) | undefined;
 
   constructor(node: NodeApi, options: LocalStoreOptions) {
@@ -164,15 +167,16 @@ export class LocalStore implements Store, CallHost {
     );
   }
 
-  /** Lets the event loop go round: reads that are answered at once never do, and the node must hear of its peers. */
+  /** Yields to the event loop. A loop of synchronous reads would otherwise starve the node's peer I/O. */
   async #giveWay(): Promise<void> {
     this.#readsInARow = 0;
     await turn();
   }
 
   /**
-   * What the replica here says alone, as a read with R=1: the value, or null for none. Undefined when it cannot tell.
-   * @throws DureError when the node is closed or failed
+   * Reads the local replica only, like a read with R=1. Returns null for a missing key, and undefined if the
+   * replica cannot answer.
+   * @throws DureError if the node is closed or has failed
    */
   peek(prefix: Prefix, key: string): Uint8Array | null | undefined {
     this.#check('none', undefined);
@@ -214,7 +218,10 @@ export class LocalStore implements Store, CallHost {
     return this.#write(prefix, key, body, context, isRepeatable, options);
   }
 
-  /** Without a context what its coordinator sees is deleted, as by DEL; with one, what that has seen. */
+  /**
+   * Without a context, deletes the versions that the coordinator sees, like DEL. With one, deletes the
+   * versions that it covers.
+   */
   async delete(
     prefix: Prefix,
     key: string,
@@ -370,20 +377,20 @@ export class LocalStore implements Store, CallHost {
     );
   }
 
-  /** A key as the node knows it. */
+  /** Returns the stored form of a key: its UTF-8 bytes, after the database prefix. */
   storedKey(key: string): ByteString {
     const { database = 0 } = this.#options;
     return database === 0 ? keyOf(key) : databasePrefix(database) + keyOf(key);
   }
 
-  /** Storage failed: nothing can be asked any more. */
+  /** Fails all current and future calls after a storage failure. */
   fail(reason: string): void {
     this.#failure ??= reason;
     void this.#waits.close(`the storage of this node failed: ${reason}`, 0);
     for (const call of this.#calls) call.end();
   }
 
-  /** Refuses new calls, and waits until those under way have ended, at most so long. */
+  /** Rejects new calls, and waits up to `graceMs` for those in flight. */
   async close(graceMs: number): Promise<void> {
     this.#closed = true;
     await this.#waits.close('the node is closed', graceMs);
@@ -396,7 +403,7 @@ export class LocalStore implements Store, CallHost {
     clearTimeout(timer);
   }
 
-  /** Gives up what is still under way after `close`. */
+  /** Fails the calls that are still in flight after `close`. */
   endCalls(): void {
     for (const call of this.#calls) call.end();
   }
@@ -425,7 +432,11 @@ export class LocalStore implements Store, CallHost {
     if (this.#calls.size === 0) this.#idle?.();
   }
 
-  /** @throws DureError for a call that cannot begin */
+  /**
+   * Checks that a call can start.
+   * @throws DureError if the node is closed or has failed, the signal is aborted, or the deadline is invalid
+   *   or has passed
+   */
   #check(outcome: Outcome, options: CallOptions | undefined): void {
     if (this.#failure !== undefined || this.#closed) throw this.gone(outcome)!;
     if (options === undefined) return;
@@ -486,7 +497,7 @@ function kindError(outcome: Outcome): DureError {
   return new DureError('WRONGTYPE', outcome, false, wrongType);
 }
 
-/** The bytes of a key in UTF-8. Text of plain letters is its own byte string. */
+/** Returns the UTF-8 byte string of a key. An ASCII string already is one. */
 function keyOf(key: string): ByteString {
   for (let i = 0; i < key.length; i++) if (key.charCodeAt(i) > 0x7f) return byteString(utf8Bytes(key));
   return key;

@@ -1,4 +1,4 @@
-/** Consistencies that calls say in words, as the node takes them. */
+/** Converts consistency arguments to the node's `RequestOptions`, and caches the results. */
 
 import type { Prefix } from '../client/operations.ts';
 import { CodedError } from '../src/base/errors.ts';
@@ -7,7 +7,7 @@ import { policyFromText } from '../src/coordinator/policy-text.ts';
 import { type NodeApi, REQUEST_DEFAULTS, type RequestOptions } from '../src/node/api/api.ts';
 import { errorOf } from './local-call.ts';
 
-/** Consistencies that calls may say before the oldest is worked out anew. */
+/** Cache size. The oldest entry is evicted first. */
 const policiesMax = 64;
 
 export class LocalTerms {
@@ -20,10 +20,10 @@ export class LocalTerms {
     this.#node = node;
   }
 
-  /** The same words give the same object, so that reads can share. */
+  /** Returns the same object for the same arguments, so that equal reads can be coalesced. */
   requestOf(prefix: Prefix): RequestOptions {
     if (prefix.length === 0) return REQUEST_DEFAULTS;
-    // Most say the same again: a space has one, and so has peek.
+    // Fast path: a space, and `peek`, pass the same array every time.
     if (prefix === this.#prefixLast) return this.#requestLast;
     const text = prefix.join(' ');
     let request = this.#requests.get(text);

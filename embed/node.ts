@@ -1,9 +1,9 @@
 /**
- * A node in the process of an application: made, used as a space of keys, and taken down again.
+ * `createNode` and `EmbeddedNode`: a node in the application's process, used as a space of keys.
  *
- * It is a full member of its cluster, and leaves the process to the application: it takes no signals, never ends the
- * process, writes to no terminal, and reports what happens to it (its disk fails) as events. Several may live in one
- * process.
+ * It is a full cluster member, but the application owns the process. The node installs no signal handlers,
+ * never exits the process, writes nothing to the terminal, and reports failures such as a failed disk as
+ * events. One process may run several nodes.
  */
 
 import type { CloseOptions, PublishOptions } from '../client/client.ts';
@@ -40,7 +40,7 @@ import { LocalStore, type NodeMetrics } from './local-store.ts';
 import { type NodeOptions, type Plan, type PolicyOption, planOf } from './options.ts';
 
 export class EmbeddedNode<T> extends LocalSpace<T> {
-  /** Name of the node. */
+  /** The node's ID in the cluster (`nodeId`). */
   readonly id: string;
   readonly #running: NodeProcess;
   readonly #store: LocalStore;
@@ -50,7 +50,7 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
   readonly #defaults: SpaceOptions<T>;
   #closing: Promise<void> | undefined;
 
-  /** Use `createNode`. */
+  /** Use `createNode` to create a node. */
   constructor(
     running: NodeProcess,
     store: LocalStore,
@@ -73,8 +73,10 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
   }
 
   /**
-   * The keys that begin with `prefix`, with a type of their own. What `options` leave out is as in the node, but for
-   * the codec, which is JSON, the resolver and the TTL, of which there is none.
+   * Returns a typed view of the keys that start with `prefix`.
+   *
+   * `consistency` and `repeatWrites` default to the node's. The other options are not inherited: by default a
+   * space uses JSON, no resolver and no TTL of its own.
    */
   space<U>(prefix: string, options: Partial<SpaceOptions<U>> = {}): LocalSpace<U> {
     checkNames(options, SPACE_NAMES);
@@ -87,7 +89,7 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
     });
   }
 
-  /** As `subscribe` of the client: to channels of the whole cluster. */
+  /** Subscribes to channels or channel patterns across the whole cluster, like `Client.subscribe`. */
   subscribe<M = unknown>(topics: Topics, options?: SubscribeOptions<M>): Promise<Subscription<M>>;
   subscribe<M = unknown>(
     topics: Topics,
@@ -106,7 +108,10 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
     return subscription;
   }
 
-  /** Publishes a message. @returns how many subscriptions in the cluster it was handed to */
+  /**
+   * Publishes a message to a channel.
+   * @returns the number of subscriptions in the cluster that received it
+   */
   async publish<M = unknown>(channel: string, message: M, options?: PublishOptions<M>): Promise<number> {
     checkNames(options, PUBLISH_NAMES);
     const bytes = encodeMessage(message, options?.codec);
@@ -119,7 +124,10 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
     if (this.#closing !== undefined) throw new DureError('closed', 'none', false, 'the node is closed');
   }
 
-  /** Runs a script on keys of one slot, as `run` of the client does; it names one key at least. */
+  /**
+   * Runs a script atomically, like `Client.run`. It needs at least one key, and all keys must be in one hash
+   * slot.
+   */
   async run<K extends number, R>(
     script: Script<K, R>,
     keys: Keys<K>,
@@ -132,46 +140,54 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
     return script.answerOf(await this.#store.run(prefix, any, script.keysOf(keys), args, options));
   }
 
-  /** Listens to an event. @returns a function that ends it */
+  /**
+   * Adds an event listener.
+   * @returns a function that removes the listener
+   */
   on<K extends keyof NodeEvents>(name: K, listener: Listener<NodeEvents[K]>): () => void {
     return this.#emitter.on(name, listener);
   }
 
-  /** Waits until every member can be reached, at most so long. @returns whether they can */
+  /**
+   * Waits until every member is reachable, for at most `timeoutMs`.
+   * @returns true if all members are reachable, false on timeout
+   */
   linked(timeoutMs = 10_000): Promise<boolean> {
     return this.#running.linked(timeoutMs);
   }
 
-  /** The members as this node sees them now. */
+  /** Returns this node's current view of the cluster members. */
   members(): readonly MemberView[] {
     return this.#running.node.members();
   }
 
-  /** Whether a replica of the key lies in this process, so that a read with R=1 needs nobody else. */
+  /** Returns true if this node is a replica of the key, so that a read with R=1 is served locally. */
   holds(key: string): boolean {
     const { table, id } = this.#running.node;
     const slot = slotOf(this.#store.storedKey(key));
     return table.preferenceList(slot).includes(id);
   }
 
-  /** Everything an operator asks of a node, judged: what `dure status` shows. Takes some 100 µs. */
+  /** Returns the node's health and status, as shown by `dure status`. Takes about 100 µs. */
   status(): NodeStatus {
     return this.#running.node.status();
   }
 
-  /** What the node counted since it was made, by calls, RESP and HTTP together. */
+  /** Returns the node's statistics since it started, covering embedded calls, RESP and HTTP together. */
   figures(): NodeFigures {
     return this.#running.node.figures();
   }
 
-  /** What this application's calls came to since the node was made. */
+  /** Returns the metrics of this application's calls since the node was created. */
   metrics(): NodeMetrics {
     return this.#store.metrics;
   }
 
   /**
-   * Sets the policy of a prefix, of keys of this database, in the whole cluster, over what the options say, or (undefined) takes it back. It is
-   * kept over restarts. @returns the members that go by it now, and those that will when they are reached
+   * Sets the cluster-wide policy for a key prefix in this node's database, or removes it if `policy` is
+   * undefined. It takes precedence over the configured policies and persists across restarts.
+   * @returns the members that have applied the change (`acknowledged`), and those that will once they are
+   *   reachable (`missed`)
    */
   setPolicy(
     prefix: string,
@@ -195,8 +211,9 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
   }
 
   /**
-   * Ends the node: new calls are refused, those under way get `graceMs` to end, the others are told that it leaves,
-   * what is acknowledged is made durable, ports and storage are closed. Once; calling it again waits for the same.
+   * Shuts the node down gracefully. It rejects new calls, gives in-flight calls `graceMs` to finish, notifies
+   * its peers, makes acknowledged writes durable, and closes its ports and storage. Calling it again returns
+   * the same promise.
    */
   close({ graceMs = 1000 }: CloseOptions = {}): Promise<void> {
     this.#closing ??= this.#close(graceMs, 'it was closed');
@@ -220,24 +237,29 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
     }
   }
 
-  /** The node serves nothing any more. It leaves, so that the others need not wait for it. */
+  /** Handles a storage failure. The node shuts down so that its peers do not have to wait for it. */
   #failed(reason: string): void {
     this.#store.fail(reason);
     this.#emitter.emit('failed', { reason });
-    // A storage that failed does not close well either: what it says is not news.
+    // Failed storage is expected to fail on close too, so ignore that error.
     this.#closing ??= this.#close(0, `its storage failed: ${reason}`).catch(() => {});
   }
 }
 
-/** For tests: what to keep rows in. */
+/** For tests: replaces the storage. */
 export type Internals = Pick<NodeProcessOptions, 'openStorage'>;
 
 /**
- * Makes a node in this process, a member of its cluster, and starts it. It takes calls when the promise is fulfilled;
- * that the other members are reached may take a moment longer (`linked`).
+ * Creates and starts a cluster member in this process. The node accepts calls once the promise resolves.
+ * Connecting to the other members may take slightly longer; await `linked` if that matters.
  *
- * @throws DureError `invalid` for options that cannot be used, with every problem of them; `start-failed` when a port,
- *   the directory or its data cannot be used
+ * ```ts
+ * await using node = await createNode({ nodeId: 'app1', dataDir: './data' });
+ * await node.put('greeting', 'hello');
+ * ```
+ *
+ * @throws DureError `invalid` for invalid options, listing every problem; `start-failed` if a port, the data
+ *   directory or its contents cannot be used
  */
 export async function createNode<T = unknown>(options: NodeOptions<T>): Promise<EmbeddedNode<T>> {
   return createNodeWith(planOf(options), {});

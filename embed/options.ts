@@ -1,7 +1,7 @@
 /**
- * What a program says when it makes a node. Everything that a node of its own process could be told is read by the
- * same grammar as its configuration file (docs/reference/settings.md), with one difference: a member has no port for Redis
- * clients and none for HTTP unless it is given the port.
+ * The options of `createNode`. Node settings are parsed like the configuration file of a standalone node
+ * (docs/reference/settings.md), with one difference: a member has no Redis port and no HTTP port unless they
+ * are given.
  */
 
 import type { RetryBudgetOptions } from '../client/backoff.ts';
@@ -21,20 +21,20 @@ import { DATABASE_COUNT } from '../src/ring/databases.ts';
 
 export interface MemberOptions {
   readonly id: string;
-  /** What the others dial. Default 127.0.0.1. */
+  /** The host that other nodes connect to. Default 127.0.0.1. */
   readonly host?: string;
   readonly peerPort: number;
-  /** Default: no port for Redis clients. */
+  /** The port for Redis clients. Default: none. */
   readonly respPort?: number;
-  /** Default: no port for HTTP. */
+  /** The port for the HTTP API. Default: none. */
   readonly httpPort?: number;
-  /** What it fails together with. Default `default`. */
+  /** The member's failure domain, such as a rack or an availability zone. Default `default`. */
   readonly zone?: string;
-  /** Its share of the data, relative to the others. Default 1. */
+  /** The member's share of the data, relative to the other members. Default 1. */
   readonly weight?: number;
 }
 
-/** A policy as in the configuration file: in words (`PA/EC SIBLINGS TTL=30s`), or as an object. */
+/** A policy as in the configuration file: a string such as `PA/EC SIBLINGS TTL=30s`, or an object. */
 export type PolicyOption =
   | string
   | {
@@ -48,85 +48,97 @@ export type PolicyOption =
     };
 
 export interface PolicyRuleOption {
-  /** Default 0. */
+  /** The database that the rule applies to. Default 0. */
   readonly database?: number;
-  /** Of keys that begin so; the longest prefix that matches applies. */
+  /** The key prefix that the rule applies to. The longest matching prefix wins. */
   readonly prefix: string;
   readonly policy: PolicyOption;
 }
 
-/** Sizes and durations may be numbers, or words such as `64MiB` and `500ms`. */
+/** Makes all settings optional, and allows sizes and durations as strings such as `64MiB` and `500ms`. */
 type Loose<T> = { readonly [K in keyof T]?: T[K] | (T[K] extends number ? number | string : T[K]) };
 
 export interface NodeOptions<T> {
-  /** Name of this node, the same for ever. */
+  /** The node's ID, unique in the cluster. It must never change. */
   readonly nodeId: string;
-  /** Default `dure`. Nodes of another cluster are refused. */
+  /** Connections from nodes with another cluster name are rejected. Default `dure`. */
   readonly clusterName?: string;
-  /** Every node of the cluster, this one included; the same list in each. Left out: this node is alone. */
+  /**
+   * All members of the cluster, including this node. Every node must have the same list. Default: a
+   * single-node cluster.
+   */
   readonly members?: readonly MemberOptions[];
   /**
-   * HTTP addresses of members of a cluster (`http://10.0.0.1:8371`): a node that belongs to none yet asks them to take
-   * it in. Of itself it says `ports.peer` and `host`, or is the one of `members`; what the cluster is, it is told.
+   * HTTP addresses of members of an existing cluster, such as `http://10.0.0.1:8371`. A node that is not yet
+   * in a cluster joins through them and receives the cluster's configuration. It advertises `host` and
+   * `ports.peer`, or its entry in `members`.
    */
   readonly join?: readonly string[];
-  /** What the others dial. Of a node that is alone or joins. Default 127.0.0.1. */
+  /** The host that other nodes connect to, for a single or joining node. Default 127.0.0.1. */
   readonly host?: string;
-  /** The same: what it fails together with, default `default`. */
+  /** The failure domain of a single or joining node. Default `default`. */
   readonly zone?: string;
-  /** The same: its share of the data, relative to the others, default 1. */
+  /** The share of the data of a single or joining node, relative to the other members. Default 1. */
   readonly weight?: number;
-  /** Of a node that is alone or joins; of others the list of members says them. Default: none. */
+  /** The ports of a single or joining node. Otherwise they come from `members`. Default: none. */
   readonly ports?: { readonly resp?: number; readonly http?: number; readonly peer?: number };
-  /** Address to listen on. Default: the host of the member. */
+  /** The address to listen on. Default: the member's host. */
   readonly bind?: string;
-  /** Where rows are kept, durably: a directory of this node alone. Either this or `memory`. */
+  /** The data directory, which no other node may use. Give either this or `memory`. */
   readonly dataDir?: string;
-  /** Rows are kept in memory only. */
+  /** Keeps data in memory only. Give either this or `dataDir`. */
   readonly memory?: true;
   readonly storage?: Loose<Omit<StorageConfig, 'engine'>>;
-  /** N: copies of each row. Default 3, or as many as there are members. */
+  /** The replication factor N. Default 3, or the number of members if that is smaller. */
   readonly replicas?: number;
-  /** A power of two; fixed when the cluster is created. Default 1024. */
+  /** The number of ring partitions: a power of two, fixed when the cluster is created. Default 1024. */
   readonly partitions?: number;
-  /** Of keys without a rule of their own. Default `PA/EC`. */
+  /** The policy of keys that match no rule in `policies`. Default `PA/EC`. */
   readonly policy?: PolicyOption;
   readonly policies?: readonly PolicyRuleOption[];
   readonly limits?: Loose<LimitsConfig>;
   readonly http?: Partial<HttpConfig>;
-  /** What the nodes know each other by, in files: see `peers` in docs/reference/settings.md. */
+  /**
+   * The certificate files with which nodes authenticate each other. See `peers` in
+   * docs/reference/settings.md.
+   */
   readonly peers?: Partial<PeersConfig>;
-  /** Other nodes are taken in plain text, too. Default: only where there is no certificate. */
+  /** Also accepts peer connections without TLS. Default: only if no certificate is configured. */
   readonly insecure?: boolean;
-  /** Asked of Redis and HTTP clients. Default: none. */
+  /** The password required of Redis and HTTP clients. Default: none. */
   readonly password?: string;
-  /** Where the node writes what happens to it. Default: nowhere. */
+  /** Receives the node's log entries. Default: no logging. */
   readonly log?: Log;
-  /** Start although storage lost what it had promised and no other replica has it. Default false. */
+  /** Starts even if the storage has lost acknowledged writes that no other replica holds. Default false. */
   readonly acceptStorageLoss?: boolean;
 
-  /** The database of this application's calls, from 0 to 15, as in Redis. Default 0. */
+  /** The database for this application's calls, from 0 to 15 as in Redis. Default 0. */
   readonly database?: number;
-  /** Default: JSON. */
+  /** Encodes and decodes values. Default: JSON. */
   readonly codec?: Codec<T>;
-  /** Of the keys that belong to no space of their own. */
+  /** Merges siblings for calls made directly on the node. Spaces do not inherit it. */
   readonly merge?: Resolver<T>;
-  /** Of every call that brings none of its own. Default: the policy of the key. */
+  /** The consistency of all operations, unless a space or a call overrides it. Default: the key's policy. */
   readonly consistency?: Consistency;
-  /** Of each value written by a call that brings none of its own. Default: that of the policy. */
+  /**
+   * Time to live in milliseconds of values written directly on the node, unless a call overrides it. Default:
+   * the TTL of the key's policy.
+   */
   readonly ttlMs?: number;
-  /** See `SpaceOptions`. */
+  /**
+   * Whether to retry a put or delete whose outcome is unknown. Default: true, except under a strict quorum.
+   */
   readonly repeatWrites?: boolean;
-  /** Of a call, all attempts together, milliseconds. Default 5000. */
+  /** Default time limit for a call, including retries, in milliseconds. Default 5000. */
   readonly deadlineMs?: number;
   readonly retryBudget?: RetryBudgetOptions;
-  /** Of keys that this process holds no replica of. Default: none. */
+  /** Enables an in-process cache for keys that have no replica on this node. Default: disabled. */
   readonly nearCache?: NearCacheOptions;
-  /** Calls under way; more are refused. Default 16,384. */
+  /** Maximum number of calls in flight. Further calls fail with `overloaded`. Default 16,384. */
   readonly callsMax?: number;
 }
 
-/** The options, checked and sorted by whom they concern. */
+/** Validated options with defaults applied, grouped by the component that uses them. */
 export interface Plan<T> {
   readonly config: NodeConfig;
   readonly log: Log;
@@ -140,8 +152,8 @@ export interface Plan<T> {
 }
 
 /**
- * Reads the options.
- * @throws DureError `invalid` with every problem of them
+ * Validates the options and applies defaults.
+ * @throws DureError `invalid`, listing every problem
  */
 export function planOf<T>(options: NodeOptions<T>): Plan<T> {
   if (options === undefined) throw invalid('createNode takes an object with options, `nodeId` at least');
@@ -204,7 +216,10 @@ export function planOf<T>(options: NodeOptions<T>): Plan<T> {
   };
 }
 
-/** A member without Redis and HTTP ports, unless it names them. What is no object is left for the check to refuse. */
+/**
+ * Disables a member's Redis and HTTP ports unless it specifies them. A non-object is left for validation to
+ * reject.
+ */
 function portless(member: unknown): unknown {
   return typeof member === 'object' && member !== null ? { respPort: 0, httpPort: 0, ...member } : member;
 }

@@ -1,9 +1,9 @@
 /**
- * Assertions that stay on in production.
+ * Assertions, which stay enabled in production.
  *
- * An assertion is for a bug in Dure: a state the author proved impossible. What the world does
- * (a cut link, a full disk, bad input) is a `CodedError` instead. A failed assertion stops the node,
- * because going on from an impossible state could write it to disk and to its peers.
+ * An assertion detects a bug in Dure: a state that should be impossible. Operational failures (a network
+ * partition, a full disk, bad input) are reported as a `CodedError` instead. A failed assertion stops the
+ * node, because continuing could spread corrupt state to the disk and to peers.
  */
 
 /** Thrown by `assert`: always a bug in Dure, never caused by input. */
@@ -12,16 +12,15 @@ export class AssertionError extends Error {
 }
 
 /**
- * Fails with `AssertionError` unless `condition` holds.
- *
- * @param message what should have been true, as a sentence; a constant string, so that the happy
- *   path builds nothing.
+ * Throws `AssertionError` unless `condition` holds.
+ * @param message the invariant, as a sentence; use a constant string so that the success path allocates
+ *   nothing
  */
 export function assert(condition: unknown, message: string): asserts condition {
   if (!condition) throw new AssertionError(message);
 }
 
-/** For the `default` of an exhaustive switch: a value that the types say cannot exist. */
+/** Marks the `default` of an exhaustive switch: throws on a value that the types exclude. */
 export function unreachable(value: never): never {
   throw new AssertionError(`unreachable value ${String(value)}`);
 }

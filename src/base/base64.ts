@@ -1,6 +1,6 @@
 /**
- * Bytes as text in base64url (RFC 4648, section 5, without padding): what goes through shells, URLs and clients that
- * take every reply for UTF-8.
+ * Unpadded base64url (RFC 4648, section 5), which is safe in shells, URLs and clients that decode every reply
+ * as UTF-8.
  */
 
 import type { ByteString } from './bytes.ts';
@@ -8,7 +8,7 @@ import type { ByteString } from './bytes.ts';
 const alphabet = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
 const sixBits: ReadonlyMap<string, number> = new Map([...alphabet].map((letter, i) => [letter, i]));
 
-/** The text of some bytes: 4 letters for 3 bytes. */
+/** Encodes bytes as base64url. */
 export function base64UrlOf(bytes: Uint8Array): string {
   let text = '';
   for (let at = 0; at < bytes.length; at += 3) {
@@ -19,7 +19,7 @@ export function base64UrlOf(bytes: Uint8Array): string {
   return text;
 }
 
-/** The bytes of a text; undefined for one that `base64UrlOf` does not make. */
+/** Decodes base64url. Returns undefined unless the text is a canonical encoding. */
 export function bytesOfBase64Url(text: ByteString): Uint8Array | undefined {
   if (text.length % 4 === 1) return undefined;
   const bytes = new Uint8Array(Math.floor((text.length * 3) / 4));

@@ -1,42 +1,42 @@
 /**
- * Bytes: the two shapes they take in Dure.
+ * Dure's two representations of bytes, and helpers for them.
  *
- * - `ByteString`: a JavaScript string in which every char is one byte (0 to 255). Keys are byte
- *   strings, because a string hashes, compares (in byte order) and sits in a `Map` for free.
- * - `Uint8Array`: values and frames. Never a Node.js `Buffer` by name, so that the core runs anywhere;
- *   a `Buffer` handed in is fine, since it is a `Uint8Array`.
+ * - `ByteString`: a JavaScript string with one byte (0 to 255) per character. Keys are byte strings, because
+ *   strings are natively hashed, compared in byte order and usable as `Map` keys.
+ * - `Uint8Array`: values and frames. The core never names Node.js's `Buffer`, so that it runs anywhere, but
+ *   it accepts one as a `Uint8Array`.
  *
- * `ByteWriter` and `ByteReader` are a cursor over bytes: big-endian integers, so that encoded numbers
- * sort as bytes in numeric order.
+ * `ByteWriter` and `ByteReader` are cursors over bytes. Integers are big-endian, so their byte order equals
+ * their numeric order.
  */
 
 import { assert } from './assert.ts';
 import { CodedError } from './errors.ts';
 import { Slab } from './slab.ts';
 
-/** A string of which each char is one byte. */
+/** A string with one byte per character. */
 export type ByteString = string;
 
 export const BYTES_EMPTY: Uint8Array = new Uint8Array(0);
 
-/** Strings up to this length are made in one piece; longer ones are put together from such pieces. */
+/** Strings up to this length are built in one piece, and longer ones by concatenating such pieces. */
 const pieceLength = 64;
 const pieces: number[][] = Array.from({ length: pieceLength + 1 }, (_, length) => new Array(length).fill(0));
 
 /**
- * An array of `length` (1 to 64) chars codes to be filled and handed to `textOfCodes`; the same one each
- * time. A string made of it is flat: one put together with `+` is flattened when it is first looked up.
+ * Returns a reused scratch array of `length` (1 to 64) character codes, to fill and pass to `textOfCodes`.
+ * That yields a flat string, whereas one built with `+` must be flattened on its first lookup.
  */
 export function codesOf(length: number): number[] {
   return pieces[length]!;
 }
 
-/** The string of the char codes. */
+/** Returns the string with the given character codes. */
 export function textOfCodes(codes: number[]): ByteString {
   return String.fromCharCode.apply(null, codes);
 }
 
-/** The byte string of `bytes[start..end)`. */
+/** Returns `bytes[start..end)` as a byte string. */
 export function byteString(bytes: Uint8Array, start = 0, end: number = bytes.length): ByteString {
   let text = '';
   for (let from = start; from < end; from += pieceLength) {
@@ -50,14 +50,14 @@ export function byteString(bytes: Uint8Array, start = 0, end: number = bytes.len
   return text;
 }
 
-/** The bytes of a byte string. */
+/** Converts a byte string to bytes. */
 export function bytesOf(text: ByteString): Uint8Array {
   const bytes = new Uint8Array(text.length);
   for (let i = 0; i < text.length; i++) bytes[i] = text.charCodeAt(i);
   return bytes;
 }
 
-/** Whether the chars of a byte string stand in `bytes` from `at` on. */
+/** Returns true if `bytes` contains `text` at offset `at`. */
 export function isTextAt(bytes: Uint8Array, at: number, text: ByteString): boolean {
   for (let i = 0; i < text.length; i++) if (bytes[at + i] !== text.charCodeAt(i)) return false;
   return true;
@@ -66,17 +66,20 @@ export function isTextAt(bytes: Uint8Array, at: number, text: ByteString): boole
 const utf8Encoder = new TextEncoder();
 const utf8Decoder = new TextDecoder();
 
-/** UTF-8 bytes of any string. */
+/** Encodes a string as UTF-8. */
 export function utf8Bytes(text: string): Uint8Array {
   return utf8Encoder.encode(text);
 }
 
-/** The string a client wrote as UTF-8; malformed bytes become U+FFFD. */
+/** Decodes UTF-8. Malformed bytes become U+FFFD. */
 export function utf8Text(bytes: Uint8Array): string {
   return utf8Decoder.decode(bytes);
 }
 
-/** Byte order: negative, zero or positive as `a` is less than, equal to or greater than `b`. */
+/**
+ * Compares lexicographically. Returns a negative number, zero or a positive number as `a` is less than, equal
+ * to or greater than `b`.
+ */
 export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   const length = Math.min(a.length, b.length);
   for (let i = 0; i < length; i++) {
@@ -86,7 +89,7 @@ export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   return a.length - b.length;
 }
 
-/** Whether two byte arrays hold the same bytes. */
+/** Returns true if both arrays hold the same bytes. */
 export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   return a.length === b.length && compareBytes(a, b) === 0;
 }
@@ -94,7 +97,7 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
 const u16 = 0x1_0000;
 const u32 = 0x1_0000_0000;
 
-/** The unsigned 48-bit integer at `offset`. */
+/** Reads the unsigned 48-bit integer at `offset`. */
 export function readU48(bytes: Uint8Array, offset: number): number {
   return (
     ((bytes[offset]! << 8) | bytes[offset + 1]!) * u32 +
@@ -118,7 +121,7 @@ export function writeU48(bytes: Uint8Array, offset: number, value: number): void
   bytes[offset + 5] = low;
 }
 
-/** The unsigned 32-bit integer at `offset`. */
+/** Reads the unsigned 32-bit integer at `offset`. */
 export function readU32(bytes: Uint8Array, offset: number): number {
   return (
     ((bytes[offset]! << 24) | (bytes[offset + 1]! << 16) | (bytes[offset + 2]! << 8) | bytes[offset + 3]!) >>>
@@ -134,10 +137,13 @@ export function writeU32(bytes: Uint8Array, offset: number, value: number): void
   bytes[offset + 3] = value;
 }
 
-/** Doubles go through here: a `DataView` of a small array would move that out of the heap. */
+/**
+ * Scratch space for doubles. Creating a `DataView` of a small array would make V8 move its contents off the
+ * heap.
+ */
 const double = new DataView(new ArrayBuffer(8));
 
-/** The IEEE 754 double at `offset`. */
+/** Reads the IEEE 754 double at `offset`. */
 export function readF64(bytes: Uint8Array, offset: number): number {
   double.setUint32(0, readU32(bytes, offset));
   double.setUint32(4, readU32(bytes, offset + 4));
@@ -151,21 +157,21 @@ export function writeF64(bytes: Uint8Array, offset: number, value: number): void
 }
 
 /**
- * A growing byte buffer. `take` hands out what was written and starts over in a new buffer, so what
- * was handed out is never written again.
+ * A growable byte buffer. `take` returns the contents and switches to a new buffer, so returned bytes are
+ * never overwritten.
  */
 export class ByteWriter {
   bytes: Uint8Array;
   length = 0;
-  /** Its memory does not grow for more than this: what is written then throws `WriterFull`. */
+  /** A write that would have to grow the buffer beyond this size throws `WriterFull`. */
   bytesMax: number = Number.POSITIVE_INFINITY;
 
-  /** @param slab where its first memory comes from */
+  /** @param slab allocates the initial buffer, if given */
   constructor(capacity = 1024, slab?: Slab) {
     this.bytes = slab === undefined ? new Uint8Array(capacity) : slab.take(capacity);
   }
 
-  /** Makes room for `count` more bytes. Doubling keeps the copying linear. */
+  /** Ensures room for `count` more bytes. Doubling keeps the total copying linear. */
   reserve(count: number): void {
     const needed = this.length + count;
     if (needed <= this.bytes.length) return;
@@ -198,62 +204,62 @@ export class ByteWriter {
     this.length += 6;
   }
 
-  /** An IEEE 754 double. */
+  /** Writes an IEEE 754 double. */
   f64(value: number): void {
     this.reserve(8);
     writeF64(this.bytes, this.length, value);
     this.length += 8;
   }
 
-  /** The bytes themselves, without a length. */
+  /** Writes bytes without a length prefix. */
   raw(bytes: Uint8Array): void {
     this.reserve(bytes.length);
     this.bytes.set(bytes, this.length);
     this.length += bytes.length;
   }
 
-  /** The chars of a byte string, without a length. */
+  /** Writes a byte string without a length prefix. */
   rawText(text: ByteString): void {
     this.reserve(text.length);
     for (let i = 0; i < text.length; i++) this.bytes[this.length++] = text.charCodeAt(i);
   }
 
-  /** A u32 length, then the bytes. */
+  /** Writes bytes with a u32 length prefix. */
   blob(bytes: Uint8Array): void {
     this.u32(bytes.length);
     this.raw(bytes);
   }
 
-  /** A u16 length, then the chars. At most 65,535 of them. */
+  /** Writes a byte string of at most 65,535 bytes with a u16 length prefix. */
   text(text: ByteString): void {
     assert(text.length < u16, 'a byte string on the wire is shorter than 64 KiB');
     this.u16(text.length);
     this.rawText(text);
   }
 
-  /** Begins a blob whose length is not known yet; hand the result to `blobEnd`. */
+  /** Starts a blob whose length is not known yet. Pass the result to `blobEnd`. */
   blobBegin(): number {
     const at = this.length;
     this.u32(0);
     return at;
   }
 
-  /** Ends the blob begun at `at`: fills in its length. */
+  /** Ends the blob that started at `at` by filling in its length. */
   blobEnd(at: number): void {
     writeU32(this.bytes, at, this.length - at - 4);
   }
 
-  /** What was written so far, as a view that the next write may overwrite. */
+  /** Returns the contents as a view, which a later write may overwrite. */
   view(): Uint8Array {
     return this.bytes.subarray(0, this.length);
   }
 
-  /** Starts over in the same memory: what was handed out by `view` must be of no more use. */
+  /** Resets the writer and reuses its buffer, which invalidates earlier views. */
   clear(): void {
     this.length = 0;
   }
 
-  /** What was written so far, owned by the caller; the writer starts over. */
+  /** Returns the contents, which the caller now owns, and resets the writer. */
   take(): Uint8Array {
     const taken = this.bytes.subarray(0, this.length);
     this.bytes = new Uint8Array(Math.max(1024, Math.min(this.length, 65536)));
@@ -267,17 +273,20 @@ export class WriterFull extends Error {}
 
 const briefSlab = new Slab();
 
-/** A writer of a few bytes that nobody keeps for longer than a request takes (`slab.ts`). */
+/** Returns a slab-backed writer for a few bytes that live no longer than a request (`slab.ts`). */
 export function briefWriter(capacity: number): ByteWriter {
   return new ByteWriter(capacity, briefSlab);
 }
 
-/** Reads what a `ByteWriter` wrote. Reading past the end is a `CodedError` (`protocol`), not a bug. */
+/**
+ * Reads what a `ByteWriter` wrote. Reading past the end throws a `CodedError` (`protocol`): it is bad input,
+ * not a bug.
+ */
 export class ByteReader {
   readonly bytes: Uint8Array;
   offset: number;
   readonly end: number;
-  /** Of `bytes`: to ask them is a call into V8. */
+  /** Caches `bytes.buffer`, whose getter is a call into the V8 runtime. */
   #buffer: ArrayBufferLike | undefined = undefined;
 
   constructor(bytes: Uint8Array, offset = 0, end: number = bytes.length) {
@@ -324,33 +333,33 @@ export class ByteReader {
     return readF64(this.bytes, this.need(8));
   }
 
-  /** A view of the next `count` bytes, not a copy. */
+  /** Returns the next `count` bytes as a view, not a copy. */
   raw(count: number): Uint8Array {
     const at = this.need(count);
     this.#buffer ??= this.bytes.buffer;
     return new Uint8Array(this.#buffer, this.bytes.byteOffset + at, count);
   }
 
-  /** A view of the bytes after a u32 length. */
+  /** Reads bytes with a u32 length prefix, as a view. */
   blob(): Uint8Array {
     return this.raw(this.u32());
   }
 
-  /** A reader of the blob that comes next; this reader goes on after it. */
+  /** Returns a reader for the next blob, and advances this reader past it. */
   blobReader(): ByteReader {
     const length = this.u32();
     const at = this.need(length);
     return new ByteReader(this.bytes, at, at + length);
   }
 
-  /** The byte string after a u16 length. */
+  /** Reads a byte string with a u16 length prefix. */
   text(): ByteString {
     const length = this.u16();
     const at = this.need(length);
     return byteString(this.bytes, at, at + length);
   }
 
-  /** Whether the byte string after a u16 length is this one; it is passed either way. */
+  /** Consumes a byte string with a u16 length prefix, and returns true if it equals `text`. */
   isText(text: ByteString): boolean {
     const length = this.u16();
     const at = this.need(length);

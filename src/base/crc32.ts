@@ -1,15 +1,16 @@
 /**
- * CRC-32 (IEEE 802.3, the one of zlib and Ethernet): the checksum of rows and of frames.
+ * CRC-32 (IEEE 802.3, as in zlib and Ethernet), the checksum of rows and frames.
  *
- * The table version here runs anywhere. Platforms have a far faster one (Node.js: `zlib.crc32`), so
- * the composition root may hand it in once with `accelerateCrc32`; both give the same number for the
- * same bytes, which is checked when it is handed in.
+ * This table-driven version is portable. The composition root can install a much faster native one, such as
+ * Node.js's `zlib.crc32`, with `accelerateCrc32`, which checks that the two agree.
  */
 
 import { assert } from './assert.ts';
 import type { ByteString } from './bytes.ts';
 
-/** What a byte adds to a CRC-32; behind that, the same for a byte that one, two or three more follow ("slicing by 4"). */
+/**
+ * Slicing-by-4 lookup tables: the contribution of a byte that is followed by zero, one, two or three more.
+ */
 const table = new Int32Array(4 * 256);
 for (let n = 0; n < 256; n++) {
   let c = n;
@@ -18,7 +19,9 @@ for (let n = 0; n < 256; n++) {
 }
 for (let n = 256; n < table.length; n++) table[n] = table[table[n - 256]! & 0xff]! ^ (table[n - 256]! >>> 8);
 
-/** A CRC-32: `seed` is the checksum so far (0 to begin); the result is an unsigned 32-bit integer. */
+/**
+ * A CRC-32 implementation. `seed` is the checksum so far, initially 0. Returns an unsigned 32-bit integer.
+ */
 export type Crc32 = (bytes: Uint8Array, seed: number) => number;
 
 function crc32Table(bytes: Uint8Array, seed: number): number {
@@ -27,12 +30,15 @@ function crc32Table(bytes: Uint8Array, seed: number): number {
 
 let accelerated: Crc32 = crc32Table;
 
-/** CRC-32 of `bytes`, continuing from `seed`. */
+/** Returns the CRC-32 of `bytes`, continuing from `seed`. */
 export function crc32(bytes: Uint8Array, seed = 0): number {
   return accelerated(bytes, seed);
 }
 
-/** CRC-32 of `bytes[start..end)` for short runs, where a call out of JavaScript costs more. */
+/**
+ * Returns the CRC-32 of `bytes[start..end)`, computed in JavaScript. For short inputs this is faster than a
+ * native call.
+ */
 export function crc32Short(bytes: Uint8Array, start: number, end: number, seed: number): number {
   let c = ~seed;
   let i = start;
@@ -47,7 +53,7 @@ export function crc32Short(bytes: Uint8Array, start: number, end: number, seed: 
   return ~c >>> 0;
 }
 
-/** CRC-32 of a byte string. */
+/** Returns the CRC-32 of a byte string. */
 export function crc32Text(text: ByteString, seed = 0): number {
   let c = ~seed;
   for (let i = 0; i < text.length; i++) c = table[(c ^ text.charCodeAt(i)) & 0xff]! ^ (c >>> 8);
@@ -55,8 +61,8 @@ export function crc32Text(text: ByteString, seed = 0): number {
 }
 
 /**
- * Uses the platform's CRC-32 from now on. Refused if it disagrees with the table on any sample: a whole
- * array, a view into a larger one, none at all, each begun and continued.
+ * Installs the platform's CRC-32. Asserts that it agrees with the portable one on a whole array, a view and
+ * an empty input, with several seeds.
  */
 export function accelerateCrc32(platform: Crc32): void {
   const sample = Uint8Array.from({ length: 1031 }, (_, i) => (i * 131) & 0xff);

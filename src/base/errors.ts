@@ -1,50 +1,50 @@
 /**
- * Coded errors: what the world did, in a form a caller can act on.
+ * Operational errors, in a form that a caller can act on.
  *
- * Each error has a stable `code`, an `outcome` (what it means for the data, promise P2 of
- * docs/concepts/guarantees.md) and a message that says what happened and what to do. The three outcomes:
+ * Each error has a stable `code`, an `outcome` that says what happened to the data (see
+ * docs/concepts/guarantees.md), and a message that says what went wrong and what to do. The outcomes are:
  *
- * - `fail`: the operation was not applied and never will be; it is safe to send it again.
- * - `unknown`: it may have been applied, or may be later; reading the key tells.
- * - `none`: nothing was asked to be written (a refused input, a failed read).
+ * - `fail`: the operation was not applied and never will be, so it is safe to retry.
+ * - `unknown`: it may have been applied, or may be applied later. Read the key to find out.
+ * - `none`: no write was attempted (rejected input, or a failed read).
  */
 
 export type Outcome = 'fail' | 'unknown' | 'none';
 
-/** Every code Dure gives, and what it means. The wire and the servers carry the code, not the class. */
+/** All error codes. The peer protocol and the servers transmit the code, not the class. */
 export type ErrorCode =
-  /** Fewer replicas can be reached than the quorum needs; nothing was written. */
+  /** Fewer replicas are reachable than the quorum requires; nothing was written. */
   | 'quorum-unreachable'
   /** The deadline passed before the quorum answered. */
   | 'deadline-exceeded'
-  /** The node has as many requests in flight as it allows; nothing was done. */
+  /** The node is at its limit of in-flight requests; nothing was done. */
   | 'overloaded'
   /** The node is starting, stopping, or has lost its storage. */
   | 'unavailable'
-  /** Key and value together are larger than the pair limit. */
+  /** The key and value together exceed the size limit. */
   | 'pair-too-large'
-  /** The stamp of a row lies further ahead of this node's clock than allowed. */
+  /** A row's timestamp is further ahead of this node's clock than the maximum clock offset. */
   | 'clock-offset'
-  /** Storage failed (an IO error, a failed fsync). */
+  /** Storage failed, for example with an I/O error or a failed fsync. */
   | 'storage-failed'
-  /** Storage is full; reads go on, writes resume when there is space. */
+  /** Storage is full. Reads continue, and writes resume when there is space. */
   | 'storage-full'
-  /** Bytes failed their checksum. */
+  /** Data failed its checksum. */
   | 'corrupt'
-  /** A message or a handshake that does not follow the protocol. */
+  /** A message or handshake violates the protocol. */
   | 'protocol'
-  /** A row from before the tombstone horizon that came too late to be told from a deleted one; it was not taken. */
+  /** A row older than the tombstone horizon was rejected, because it could resurrect a deleted key. */
   | 'straggler'
-  /** An operation this node does not know (a newer or older peer). */
+  /** This node does not support the operation, which came from a newer or older peer. */
   | 'unsupported'
-  /** The key has several siblings, and the request can show or change one value only. */
+  /** The key has siblings, and the request can read or change only a single value. */
   | 'siblings'
-  /** A key has as many siblings, or its version vector as many actors, as allowed. */
+  /** The key is at its limit of siblings, or its version vector at its limit of actors. */
   | 'siblings-full'
-  /** A request with an argument that cannot be used. */
+  /** The request has an invalid argument. */
   | 'invalid';
 
-/** An error with a code, an outcome and a message fit for a user. */
+/** An error with a code, an outcome and a user-facing message. */
 export class CodedError extends Error {
   override readonly name = 'CodedError';
   readonly code: ErrorCode;

@@ -1,15 +1,15 @@
 /**
- * Glob patterns of KEYS, SCAN and PSUBSCRIBE: `*`, `?`, `[a-z]`, `[^a]`, `\x`, with the oddities of Redis'
- * `stringmatchlen` (util.c): an unclosed `[` ends with the pattern, `[z-a]` is `[a-z]`, bytes in a range
- * are compared as signed chars.
+ * Glob matching for KEYS, SCAN and PSUBSCRIBE: `*`, `?`, `[a-z]`, `[^a]` and `\x`. It keeps the quirks of
+ * Redis's `stringmatchlen` (util.c): an unclosed `[` extends to the end of the pattern, `[z-a]` equals
+ * `[a-z]`, and ranges compare bytes as signed chars.
  *
- * It only ever goes back to the last `*`: what an earlier one could still give, the last one gives too. So
- * it needs no recursion, and time at most the product of the two lengths.
+ * Matching backtracks only to the last `*`, which can absorb anything that an earlier one could. It needs no
+ * recursion, and takes O(pattern length × text length) time.
  */
 
 import type { ByteString } from './bytes.ts';
 
-/** Longer patterns are refused: time grows with their length for every key looked at. */
+/** Longer patterns are rejected, because the cost of matching each key grows with the length. */
 export const PATTERN_CHARS_MAX = 1024;
 
 const star = 0x2a;
@@ -20,12 +20,12 @@ const caret = 0x5e;
 const dash = 0x2d;
 const backslash = 0x5c;
 
-/** Whether a pattern matches every text, so that nothing need be compared. */
+/** Returns true if the pattern matches everything, so that matching can be skipped. */
 export function matchesAll(pattern: ByteString): boolean {
   return pattern === '*';
 }
 
-/** Whether the whole text matches the pattern. */
+/** Returns true if the whole text matches the pattern. */
 export function matchesGlob(pattern: ByteString, text: ByteString): boolean {
   if (text === '') return pattern === '';
   let at = 0;
@@ -53,7 +53,10 @@ export function matchesGlob(pattern: ByteString, text: ByteString): boolean {
   return at === pattern.length;
 }
 
-/** Where the pattern goes on if what stands at `at` matches the char, else -1. */
+/**
+ * Matches one character against the pattern element at `at`. Returns the index of the next element, or -1 on
+ * a mismatch.
+ */
 function matchOne(pattern: ByteString, at: number, char: number): number {
   const first = pattern.charCodeAt(at);
   if (first === question) return at + 1;

@@ -1,12 +1,12 @@
 /**
- * A latency histogram that costs a few machine instructions a record and never allocates. Each doubling, from one
- * microsecond to about an hour, has eight buckets (or more, where more precision is wanted), so a percentile is at most
- * one part in eight above the truth. This is the bucket scheme of HdrHistogram (Gil Tene).
+ * A log-linear latency histogram with the bucket scheme of HdrHistogram (Gil Tene). Recording takes a few
+ * instructions and never allocates. Each power of two from one microsecond to about an hour has eight buckets
+ * by default, so a percentile overestimates by at most 12.5%.
  */
 
 const valueMax = 2 ** 32 - 1;
 
-/** Counts whole microseconds, 0 to 2^32 - 1; what is larger counts as that. */
+/** Records integer microseconds from 0 to 2^32 - 1. Larger values are clamped. */
 export class Histogram {
   readonly #detailBits: number;
   readonly #counts: Float64Array;
@@ -14,13 +14,13 @@ export class Histogram {
   #sum = 0;
   #max = 0;
 
-  /** @param detailBits a percentile is at most one part in 2^detailBits too high */
+  /** @param detailBits precision: a percentile overestimates by at most one part in 2^detailBits */
   constructor(detailBits = 3) {
     this.#detailBits = detailBits;
     this.#counts = new Float64Array((32 - detailBits + 1) << detailBits);
   }
 
-  /** Counts `times` values of `microseconds`. A negative value (no clock should give one) counts as 0. */
+  /** Records a value `times` times. A negative value, which no clock should produce, counts as 0. */
   record(microseconds: number, times = 1): void {
     const value = microseconds < 0 ? 0 : microseconds > valueMax ? valueMax : Math.floor(microseconds);
     this.#counts[bucketOf(value, this.#detailBits)]! += times;
@@ -29,24 +29,24 @@ export class Histogram {
     if (value > this.#max) this.#max = value;
   }
 
-  /** How many values were counted. */
+  /** The number of recorded values. */
   get total(): number {
     return this.#total;
   }
 
-  /** The sum of all of them, microseconds. */
+  /** The sum of the recorded values, in microseconds. */
   get sum(): number {
     return this.#sum;
   }
 
-  /** The largest, microseconds; exact. */
+  /** The exact largest recorded value, in microseconds. */
   get max(): number {
     return this.#max;
   }
 
   /**
-   * The value that the share `quantile` (0 to 1) of the values does not exceed, microseconds, rounded up
-   * to its mark but never above the largest seen; 0 when nothing was counted.
+   * Returns the value at `quantile` (0 to 1) in microseconds, rounded up to its bucket's upper bound but
+   * capped at `max`. Returns 0 if the histogram is empty.
    */
   percentile(quantile: number): number {
     if (this.#total === 0) return 0;
@@ -59,7 +59,10 @@ export class Histogram {
     return this.#max;
   }
 
-  /** How many values are surely not above `microseconds`: for cumulative buckets of a metrics page. */
+  /**
+   * Returns the number of values in buckets entirely at or below `microseconds`, for cumulative Prometheus
+   * buckets.
+   */
   countUpTo(microseconds: number): number {
     let seen = 0;
     for (let i = 0; i < this.#counts.length; i++) {
@@ -84,7 +87,7 @@ function bucketOf(value: number, detailBits: number): number {
   return (shift + 1) * detail + ((value >>> shift) & (detail - 1));
 }
 
-/** The largest value counted at bucket `index`. */
+/** Returns the inclusive upper bound of a bucket. */
 function bucketEnd(index: number, detailBits: number): number {
   const detail = 1 << detailBits;
   if (index < detail) return index;

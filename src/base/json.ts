@@ -1,13 +1,16 @@
-/** JSON as it is stored: recognised, and kept to the letter, since taking it apart and writing it again would round its long numbers. */
+/**
+ * Detects stored values that are JSON. The text is kept verbatim, because parsing and reserializing it would
+ * round large numbers.
+ */
 
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** What a value of JSON, or a blank before it, begins with. Most other bytes are told by that, at no cost. */
+/** The bytes that a JSON text can start with. This rejects most other values without parsing. */
 const beginnings: ReadonlySet<number> = new Set(
   Array.from(' \t\r\n"[{-0123456789tfn', (letter) => letter.charCodeAt(0)),
 );
 
-/** The text that bytes are the UTF-8 of; undefined if they are not. */
+/** Decodes strict UTF-8. Returns undefined if the bytes are malformed. */
 export function textOf(bytes: Uint8Array): string | undefined {
   try {
     return utf8.decode(bytes);
@@ -16,7 +19,7 @@ export function textOf(bytes: Uint8Array): string | undefined {
   }
 }
 
-/** The JSON text that the bytes are, or undefined. */
+/** Returns the bytes as text if they are valid JSON, and undefined otherwise. */
 export function jsonOf(bytes: Uint8Array): string | undefined {
   if (bytes.length === 0 || !beginnings.has(bytes[0]!)) return undefined;
   const text = textOf(bytes);

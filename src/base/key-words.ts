@@ -1,22 +1,22 @@
 /**
- * A key read once: its chars packed into words of 4 bytes, and its hash.
+ * A key packed into 32-bit words, with its hash.
  *
- * A key comes as a string, often one just put together, and reading its chars is what costs. So they are read once, and
- * hashing, comparing with a stored key and storing work on the words.
+ * Keys arrive as strings, often freshly concatenated, and reading their characters dominates the cost of a
+ * lookup. So they are read once, and hashing, comparing and storing work on the words.
  *
- * The hash is HalfSipHash-1-3 (Aumasson and Bernstein, "SipHash: a fast short-input PRF", 2012, in its
- * 32-bit form) under a secret seed: keys come from clients, and with a plain mixing hash keys that all
- * collide, whatever the seed, are easy to make.
+ * The hash is HalfSipHash-1-3 (the 32-bit form of Aumasson and Bernstein, "SipHash: a fast short-input PRF",
+ * 2012) with a secret seed. This prevents hash flooding: clients choose the keys, and with a simple mixing
+ * hash it is easy to find keys that collide under every seed.
  */
 
 import type { ByteString } from './bytes.ts';
 
 export class KeyWords {
-  /** The chars, the first in the lowest byte of the first word; the last word is filled up with zeros. */
+  /** The key's bytes in little-endian order. The last word is padded with zeros. */
   words: Int32Array = new Int32Array(64);
-  /** Words that count. */
+  /** The number of words in use. */
   count = 0;
-  /** Chars of the key. */
+  /** The key's length in bytes. */
   length = 0;
   /** A signed 32-bit integer. */
   hash = 0;
@@ -24,19 +24,19 @@ export class KeyWords {
   readonly #seed0: number;
   readonly #seed1: number;
 
-  /** The seed: two 32-bit integers. */
+  /** Takes the hash seed as two 32-bit integers. */
   constructor(seed0: number, seed1: number) {
     this.#seed0 = seed0 | 0;
     this.#seed1 = seed1 | 0;
   }
 
-  /** The hash of a key; who asks for the same one several times in a row has it read once. */
+  /** Returns the hash of a key. Consecutive calls with the same key read it only once. */
   hashOf(key: ByteString): number {
     if (key !== this.#key) this.read(key);
     return this.hash;
   }
 
-  /** Reads a key in place of the one before. */
+  /** Packs and hashes a key, replacing the previous one. */
   read(key: ByteString): void {
     this.#key = key;
     const length = key.length;
@@ -60,7 +60,7 @@ export class KeyWords {
     this.hash = this.#mixed(words, full, tail | (length << 24));
   }
 
-  /** One round a word; then, after the word `last`, three more to mix. */
+  /** Runs one compression round per word, including `last`, and three finalization rounds. */
   #mixed(words: Int32Array, full: number, last: number): number {
     let v0 = this.#seed0;
     let v1 = this.#seed1;

@@ -1,6 +1,9 @@
-/** For a question that may be put many times in one request: the answer is made once, and takes memory once. */
+/** Memoization by object identity, for results that one request may need many times. */
 
-/** As `make`, which is called once for each object. What it made is kept as long as that object and the function are. */
+/**
+ * Returns a function that calls `compute` once per object. A result is retained as long as both its object
+ * and the returned function are.
+ */
 export function memoized<Given extends object, Made>(make: (given: Given) => Made): (given: Given) => Made {
   const known = new WeakMap<Given, Made>();
   return (given) => {

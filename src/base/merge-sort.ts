@@ -1,6 +1,6 @@
 /**
- * Puts many items in order, some at a time, so that whoever else waits for the processor gets it in between: what is added is sorted in
- * runs of a few thousand, and two runs at a time are merged until one is left.
+ * An incremental merge sort, which lets a large sort yield to other work. Added items are sorted in runs of a
+ * few thousand, and `step` merges pairs of runs until one is left.
  */
 
 const runItems = 4096;
@@ -8,16 +8,16 @@ const runItems = 4096;
 export class MergeSort<T> {
   readonly #compare: (one: T, other: T) => number;
   #open: T[] = [];
-  /** Sorted; the shortest come first. */
+  /** Sorted runs, shortest first. */
   #runs: T[][] = [];
-  /** The two that are being merged, how far each is, and what came of them. */
+  /** The two runs being merged, the position in each, and the output so far. */
   #left: T[] = [];
   #right: T[] = [];
   #leftAt = 0;
   #rightAt = 0;
   #merged: T[] = [];
 
-  /** @param compare is asked of each two items that become neighbours, at least once */
+  /** @param compare called at least once for every pair of items that end up adjacent */
   constructor(compare: (one: T, other: T) => number) {
     this.#compare = compare;
   }
@@ -32,7 +32,7 @@ export class MergeSort<T> {
     this.#open = [];
   }
 
-  /** Goes on with the merging, by about so many items. @returns all in order, once they are */
+  /** Merges about `items` more items. Returns all items in order once the sort is complete. */
   step(items: number): T[] | undefined {
     this.#close();
     for (let left = items; left > 0; left -= this.#merge(left)) {

@@ -1,12 +1,13 @@
 /**
- * MurmurHash3 x86 32-bit (Austin Appleby, public domain): an even spread of keys, not a checksum.
- * Used for positions within a slot (SCAN cursors) and to break ties in placement, the same on every
- * node for ever: changing it would move data.
+ * MurmurHash3 x86 32-bit (Austin Appleby, public domain), for distributing keys evenly. It is not a checksum.
+ *
+ * It determines positions within a slot (SCAN cursors) and breaks ties in placement. It must be identical on
+ * all nodes and in all releases, because changing it would move data.
  */
 
 import type { ByteString } from './bytes.ts';
 
-/** The hash of a byte string, an unsigned 32-bit integer. */
+/** Returns the hash of a byte string as an unsigned 32-bit integer. */
 export function murmur3(text: ByteString, seed = 0): number {
   let h = seed | 0;
   const blocks = text.length & ~3;
@@ -26,7 +27,7 @@ export function murmur3(text: ByteString, seed = 0): number {
   return finished(h, text.length);
 }
 
-/** The hashes of some bytes under the seeds 1, 2 and 3, in one pass. */
+/** Returns the hashes of `bytes` with the seeds 1, 2 and 3, computed in one pass. */
 export function murmur3Thrice(bytes: Uint8Array): [number, number, number] {
   let [a, b, c] = [1, 2, 3];
   const { length } = bytes;

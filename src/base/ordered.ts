@@ -1,32 +1,39 @@
 /**
- * A long list in order, from which items are taken and to which they are added anywhere: blocks of some hundred items. Where one
- * belongs is found by halving; its place among all, and the item at a place, by a Fenwick tree of the lengths of the blocks. That is
- * made anew after a block came or went, which takes hundreds of changes as a rule.
+ * A sorted list with fast insertion, removal and rank queries, stored as blocks of a few hundred items.
+ *
+ * Items are located by binary search. A Fenwick tree over the block lengths converts between an item and its
+ * rank. The tree is rebuilt after a block is split or merged, which usually takes hundreds of changes.
  */
 
 const blockItems = 512;
-/** A new last block begins with so many: what is added and taken at the end in turn does not make and drop one each time. */
+/**
+ * Initial size of a new last block, so that alternating appends and removals do not split and merge it every
+ * time.
+ */
 const lastItems = 64;
 
-/** Where an item is, or would be. Good until the next change. */
+/** The position of an item, or an insertion point. Valid until the next change. */
 export interface Spot {
   readonly block: number;
   readonly at: number;
 }
 
 export class Ordered<T> {
-  /** None of them is empty, but for the only one. */
+  /** No block is empty unless it is the only one. */
   #blocks: T[][];
   #size = 0;
-  /** At `i`, from 1 on: the items of the `i & -i` blocks before block `i`. Undefined until a place is asked for. */
+  /**
+   * The Fenwick tree: entry `i` (from 1) counts the items in the `i & -i` blocks before block `i`. Built on
+   * the first rank query.
+   */
   #sums: Uint32Array | undefined = undefined;
 
-  /** @param items in order; the array is kept where it is short */
+  /** @param items sorted; a short array is used directly instead of copied */
   constructor(items: T[] = []) {
     if (items.length <= blockItems) this.#blocks = [items];
     else {
       this.#blocks = [];
-      // Half full, so that the next items find room.
+      // Fill the blocks halfway, to leave room for insertions.
       for (let from = 0; from < items.length; from += blockItems / 2)
         this.#blocks.push(items.slice(from, from + blockItems / 2));
     }
@@ -37,10 +44,13 @@ export class Ordered<T> {
     return this.#size;
   }
 
-  /** The first item that does not come before what is looked for. @param isBefore true for some at the front, and for no others */
+  /**
+   * Returns the position of the first item for which `isBefore` is false (the lower bound).
+   * @param isBefore must be true for a prefix of the list and false for the rest
+   */
   find(isBefore: (item: T) => boolean): Spot {
     const blocks = this.#blocks;
-    // The last block that begins before it.
+    // Find the last block that starts before the target.
     let block = 0;
     for (let end = blocks.length; end - block > 1; ) {
       const middle = (block + end) >>> 1;
@@ -57,19 +67,20 @@ export class Ordered<T> {
     return at === items.length && block + 1 < blocks.length ? { block: block + 1, at: 0 } : { block, at };
   }
 
-  /** The item at a spot; undefined behind the last one. */
+  /** Returns the item at a position, or undefined at the end of the list. */
   get({ block, at }: Spot): T | undefined {
     return this.#blocks[block]![at];
   }
 
-  /** Puts another item in the place of one. */
+  /** Replaces the item at a position. */
   replace({ block, at }: Spot, item: T): void {
     this.#blocks[block]![at] = item;
   }
 
   insert({ block, at }: Spot, item: T): void {
     const items = this.#blocks[block]!;
-    // What comes to the front of a block may as well stand behind the one before: so what grows at its end fills its blocks.
+    // An item at the front of a block can go at the end of the previous block instead, which keeps blocks
+    // full under appends.
     const before = at === 0 && block > 0 ? this.#blocks[block - 1]! : undefined;
     if (before !== undefined && before.length < blockItems) {
       before.push(item);
@@ -80,7 +91,7 @@ export class Ordered<T> {
     else items.splice(at, 0, item);
     this.#count(block, 1);
     if (items.length <= blockItems) return;
-    // Whoever only adds at the end leaves nearly full blocks behind.
+    // Split unevenly on an append, so that an append-only list has nearly full blocks.
     const isAtEnd = at === items.length - 1 && block === this.#blocks.length - 1;
     this.#blocks.splice(block + 1, 0, items.splice(isAtEnd ? -lastItems : blockItems / 2));
     this.#sums = undefined;
@@ -93,7 +104,7 @@ export class Ordered<T> {
     else items.splice(at, 1);
     this.#count(block, -1);
     if (blocks.length === 1) return;
-    // Blocks that thin out are joined, or there would be more and more of them.
+    // Merge sparse blocks to bound their number.
     const first = Math.max(block - 1, 0);
     const [left, right] = [blocks[first]!, blocks[first + 1]!];
     if (items.length > 0 && left.length + right.length > blockItems / 2) return;
@@ -101,7 +112,7 @@ export class Ordered<T> {
     this.#sums = undefined;
   }
 
-  /** A block has one item more, or less. */
+  /** Updates the size and the Fenwick tree after a block gained or lost an item. */
   #count(block: number, more: 1 | -1): void {
     this.#size += more;
     const sums = this.#sums;
@@ -120,7 +131,7 @@ export class Ordered<T> {
     return sums;
   }
 
-  /** How many items stand before a spot. */
+  /** Returns the rank of a position: the number of items before it. */
   placeOf({ block, at }: Spot): number {
     if (block === 0) return at;
     const sums = this.#summed();
@@ -129,7 +140,7 @@ export class Ordered<T> {
     return place;
   }
 
-  /** @param place that of an item */
+  /** Returns the position of the item with a given rank, which must exist. */
   #spotAt(place: number): Spot {
     const blocks = this.#blocks;
     if (place < blocks[0]!.length) return { block: 0, at: place };
@@ -146,13 +157,13 @@ export class Ordered<T> {
     return { block, at };
   }
 
-  /** The item at a place; below 0 it counts from the end. */
+  /** Returns the item with a given rank. A negative rank counts from the end. */
   at(place: number): T | undefined {
     const fromFront = place < 0 ? this.#size + place : place;
     return fromFront >= 0 && fromFront < this.#size ? this.get(this.#spotAt(fromFront)) : undefined;
   }
 
-  /** The items from one place to another, the end left out; both from 0 to the size. */
+  /** Returns the items with ranks from `from` up to but excluding `to`. Both range from 0 to the size. */
   slice(from = 0, to: number = this.#size): T[] {
     const found: T[] = [];
     const first = Math.max(from, 0);

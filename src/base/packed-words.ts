@@ -1,4 +1,4 @@
-/** Several words as one: each with its length before it. */
+/** Packs several command arguments into one byte array, each with a length prefix. */
 
 import { ByteReader, ByteWriter } from './bytes.ts';
 
@@ -8,7 +8,10 @@ export function packWords(words: readonly Uint8Array[]): Uint8Array {
   return writer.take();
 }
 
-/** @throws CodedError `protocol` for bytes that are not such words */
+/**
+ * Reverses `packArguments`.
+ * @throws CodedError `protocol` if the bytes are malformed
+ */
 export function unpackWords(packed: Uint8Array): Uint8Array[] {
   const reader = new ByteReader(packed);
   const words: Uint8Array[] = [];

@@ -1,8 +1,8 @@
 /**
- * A seeded pseudo-random generator: sfc32 (Chris Doty-Humphrey, PractRand).
+ * A seeded pseudo-random number generator: sfc32 (Chris Doty-Humphrey, PractRand).
  *
- * Where a run must be repeatable (simulation, property tests, placement), randomness comes from here
- * and from one seed. It is not for secrets.
+ * Everything that must be reproducible (simulation, property tests, placement) draws from it, starting from
+ * one seed. It is not cryptographically secure.
  */
 
 const u32 = 0x1_0000_0000;
@@ -13,7 +13,7 @@ export class Prng {
   #c: number;
   #counter = 1;
 
-  /** Two runs with the same `seed` (any integer below 2^53) give the same numbers. */
+  /** The same `seed`, any integer below 2^53, always produces the same sequence. */
   constructor(seed: number) {
     this.#a = seed >>> 0;
     this.#b = Math.floor(seed / u32) >>> 0;
@@ -21,7 +21,7 @@ export class Prng {
     for (let i = 0; i < 15; i++) this.u32();
   }
 
-  /** An integer in [0, 2^32). */
+  /** Returns an integer in [0, 2^32). */
   u32(): number {
     const t = (((this.#a + this.#b) | 0) + this.#counter) | 0;
     this.#counter = (this.#counter + 1) | 0;
@@ -32,32 +32,35 @@ export class Prng {
     return t >>> 0;
   }
 
-  /** A number in [0, 1) with 32 random bits. */
+  /** Returns a number in [0, 1) with 32 random bits. */
   unit(): number {
     return this.u32() / u32;
   }
 
-  /** An integer in [0, bound), for a bound up to 2^32. */
+  /** Returns an integer in [0, bound), for a bound up to 2^32. */
   below(bound: number): number {
     return Math.floor(this.unit() * bound);
   }
 
-  /** An integer in [low, high], both included. */
+  /** Returns an integer in [low, high]. */
   between(low: number, high: number): number {
     return low + this.below(high - low + 1);
   }
 
-  /** True with the given probability (0 to 1). */
+  /** Returns true with the given probability (0 to 1). */
   chance(probability: number): boolean {
     return this.unit() < probability;
   }
 
-  /** One of the items, which must not be empty. */
+  /** Returns a random element of a non-empty array. */
   pick<T>(items: readonly T[]): T {
     return items[this.below(items.length)] as T;
   }
 
-  /** A generator of its own, so that one part drawing more does not change what another draws. */
+  /**
+   * Returns an independent generator, so that extra draws in one component do not change the sequence of
+   * another.
+   */
   fork(): Prng {
     return new Prng(this.u32() * 0x20_0000 + (this.u32() >>> 11));
   }

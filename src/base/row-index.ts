@@ -1,45 +1,47 @@
 /**
- * An index from hashes of keys to row numbers, laid out for few cache misses.
+ * A hash index from key hashes to row numbers, laid out to minimize cache misses.
  *
- * A hash table of buckets, each with two numbers: the hash of a key and the number of its row. The search for a key
- * starts at the bucket its hash names and goes on to the next until it meets the hash or an empty bucket: nearly always
- * within the one cache line that the first look brought in. A `Map` of strings goes through a bucket, an entry and the
- * stored string for the same answer, each a miss of its own once the rows are many.
+ * Each bucket holds two integers: a key's hash and its row number. A lookup nearly always ends within the
+ * first cache line that it loads. A `Map` of strings would follow a bucket, an entry and the stored string,
+ * each a cache miss in a large table.
  *
- * Open addressing with linear probing; deleting moves the followers back, so there are no tombstones
- * (Knuth, The Art of Computer Programming, volume 3, 6.4, algorithm R). The hash's low bits name the
- * bucket, so that doubling reads the old table in order and writes the new one as two streams in order.
+ * The table uses open addressing with linear probing and backward-shift deletion, so it needs no tombstones
+ * (Knuth, The Art of Computer Programming, volume 3, 6.4, algorithm R). The low bits of the hash select the
+ * bucket, so doubling reads the old table sequentially and writes the new one as two sequential streams.
  *
- * The index knows no keys: rows whose hashes are equal are told apart by who asks.
+ * The index stores no keys: the caller must compare the keys of rows with equal hashes.
  */
 
 import { assert } from './assert.ts';
 
 const bucketsInitial = 64;
-/** Longer probes cost more than the memory is worth: 2.5 buckets a miss at this load, 1.8 a hit. */
+/**
+ * Maximum load factor. At this load a hit probes 1.8 buckets and a miss 2.5; longer probes would cost more
+ * than the memory saved.
+ */
 const loadMax = 0.6;
 
 export class RowIndex {
   /** Pairs of hash and row; row 0 marks an empty bucket. */
   #buckets = new Int32Array(bucketsInitial * 2);
-  /** Index of the last word of `#buckets`, so that a place in words wraps by one `&`. */
+  /** The last index of `#buckets`, used as a mask to wrap around. */
   #mask = bucketsInitial * 2 - 1;
   #count = 0;
   #countMax = Math.floor(bucketsInitial * loadMax);
 
-  /** Rows that are here. */
+  /** The number of indexed rows. */
   get count(): number {
     return this.#count;
   }
 
-  /** Bytes of memory taken. */
+  /** Memory used, in bytes. */
   get bytes(): number {
     return this.#buckets.length * 4;
   }
 
   /**
-   * The first row with `hash` (a signed 32-bit integer), or with `after`, a row found before, the next one;
-   * 0 when there is none.
+   * Returns the first row with `hash` (a signed 32-bit integer), or 0 if there is none. Pass a previous
+   * result as `after` to get the next one.
    */
   find(hash: number, after = 0): number {
     const buckets = this.#buckets;
@@ -54,14 +56,14 @@ export class RowIndex {
     }
   }
 
-  /** Adds a row (1 to 2^31 - 1) that is not here yet. */
+  /** Adds a row number (1 to 2^31 - 1) that is not yet in the index. */
   insert(hash: number, row: number): void {
     if (this.#count === this.#countMax) this.#grow();
     insertInto(this.#buckets, this.#mask, hash, row);
     this.#count++;
   }
 
-  /** Takes out a row that is here under `hash`. */
+  /** Removes a row, which must be in the index under `hash`. */
   remove(hash: number, row: number): void {
     const buckets = this.#buckets;
     const mask = this.#mask;
@@ -72,7 +74,8 @@ export class RowIndex {
     }
     for (let at = (gap + 2) & mask; buckets[at + 1] !== 0; at = (at + 2) & mask) {
       const home = (buckets[at]! << 1) & mask;
-      // It may move back only if its search passes the gap: home is not between the gap and here.
+      // An entry can shift back only if its probe sequence crosses the gap, that is, if its home is not
+      // between the gap and here.
       if (((at - home) & mask) < ((at - gap) & mask)) continue;
       buckets[gap] = buckets[at]!;
       buckets[gap + 1] = buckets[at + 1]!;
@@ -82,7 +85,7 @@ export class RowIndex {
     this.#count--;
   }
 
-  /** Forgets all rows and gives their memory back. */
+  /** Removes all rows and releases their memory. */
   clear(): void {
     this.#allocate(bucketsInitial);
     this.#count = 0;

@@ -1,8 +1,9 @@
 /**
- * Records that a node keeps about itself, with a checksum of their own.
+ * Checksums for a node's metadata records.
  *
- * A damaged row is one row less, and the other replicas restore it. A damaged flush stamp or horizon would declare
- * live rows dead, here and, since it is passed on, everywhere. So a record that fails its checksum counts as absent.
+ * A corrupt row loses one row, which the other replicas restore. A corrupt flush mark or tombstone horizon
+ * would delete live rows, on this node and on every node that it propagates to. So a metadata record that
+ * fails its checksum is treated as absent.
  */
 
 import { type ByteWriter, readU32, writeU32 } from './bytes.ts';
@@ -10,7 +11,7 @@ import { crc32 } from './crc32.ts';
 
 const crcBytes = 4;
 
-/** The bytes to store for a record: itself and its CRC-32. */
+/** Returns the body followed by its CRC-32. */
 export function sealed(body: Uint8Array): Uint8Array {
   const note = new Uint8Array(body.length + crcBytes);
   note.set(body);
@@ -18,13 +19,16 @@ export function sealed(body: Uint8Array): Uint8Array {
   return note;
 }
 
-/** The same of what was written, without a copy. */
+/** Appends the CRC-32 of a writer's contents, and returns them without copying. */
 export function sealedInPlace(writer: ByteWriter): Uint8Array {
   writer.u32(crc32(writer.view()));
   return writer.view();
 }
 
-/** A copy of a stored record of any length; undefined if it is damaged, or was stored without a checksum. */
+/**
+ * Verifies a stored record of any length and returns a copy of its body. Returns undefined if it is corrupt
+ * or has no checksum.
+ */
 export function unsealedBody(note: Uint8Array): Uint8Array | undefined {
   const end = note.length - crcBytes;
   if (end < 0) return undefined;
@@ -32,7 +36,7 @@ export function unsealedBody(note: Uint8Array): Uint8Array | undefined {
   return readU32(note, end) === crc32(body) ? body : undefined;
 }
 
-/** The same of a note whose length is known: one of another length is damaged. */
+/** Like `verifiedBody`, but also treats a record as corrupt unless its body has the expected length. */
 export function unsealed(note: Uint8Array, bodyBytes: number): Uint8Array | undefined {
   return note.length === bodyBytes + crcBytes ? unsealedBody(note) : undefined;
 }

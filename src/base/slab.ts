@@ -1,8 +1,8 @@
 /**
- * Slabs: memory for many small pieces that are soon of no use. Memory of its own for each would cost more than the rest of its
- * making, and an object for the garbage collector to track and free.
+ * A slab allocator for small, short-lived byte arrays. A separate `ArrayBuffer` for each would dominate the
+ * cost of creating it, and add work for the garbage collector.
  *
- * A slab stays as long as any piece of it does. So whoever keeps a piece for long copies it.
+ * Any live array keeps its whole slab alive, so copy an array before retaining it for long.
  */
 
 const slabBytes = 64 * 1024;
@@ -11,7 +11,7 @@ export class Slab {
   #memory = new ArrayBuffer(0);
   #used = 0;
 
-  /** Memory of so many bytes, which may hold anything. A large piece is on its own. */
+  /** Allocates `length` bytes with unspecified contents. A large array gets its own buffer. */
   take(length: number): Uint8Array {
     if (length > slabBytes / 4) return new Uint8Array(length);
     if (this.#used + length > this.#memory.byteLength) {

@@ -1,8 +1,6 @@
-/**
- * Figures in words for people: `1,204`, `1.1 MiB`, `3m 20s`. The same on every machine, whatever its locale.
- */
+/** Locale-independent formatting of numbers for humans: `1,204`, `1.1 MiB`, `3m 20s`. */
 
-/** A count with its thousands apart: `12,345`. */
+/** Formats a count with thousands separators: `12,345`. */
 export function countWords(count: number): string {
   const digits = String(Math.round(Math.abs(count)));
   let words = '';
@@ -13,14 +11,14 @@ export function countWords(count: number): string {
   return count < 0 ? `-${words}` : words;
 }
 
-/** A count and its noun: `1 row`, `3 rows`, `no rows`. */
+/** Formats a count with its noun: `1 row`, `3 rows`, `no rows`. */
 export function plural(count: number, noun: string, nouns: string = `${noun}s`): string {
   return `${count === 0 ? 'no' : countWords(count)} ${count === 1 ? noun : nouns}`;
 }
 
 const byteUnits: readonly string[] = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
 
-/** Bytes in binary units, three digits at most: `512 B`, `1.5 KiB`, `123 MiB`. */
+/** Formats a size in binary units with at most three digits: `512 B`, `1.5 KiB`, `123 MiB`. */
 export function bytesWords(bytes: number): string {
   let size = Math.max(0, bytes);
   let unit = 0;
@@ -37,7 +35,7 @@ const minuteMs = 60 * secondMs;
 const hourMs = 60 * minuteMs;
 const dayMs = 24 * hourMs;
 
-/** A duration in its two greatest units: `850ms`, `3.2s`, `42s`, `3m 20s`, `5h 2m`, `12d 3h`. */
+/** Formats a duration with at most two units: `850ms`, `3.2s`, `42s`, `3m 20s`, `5h 2m`, `12d 3h`. */
 export function durationWords(milliseconds: number): string {
   const ms = Math.max(0, milliseconds);
   if (ms < 999.5) return `${Math.round(ms)}ms`;

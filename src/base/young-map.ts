@@ -1,15 +1,19 @@
 /**
- * For a Map that lives long while its entries come and go by the thousand.
+ * A garbage collection workaround for a long-lived `Map` with a high turnover of entries.
  *
- * V8 gives such a Map a new table after every few deletions, and the table before points to it, with its entries still in it. Once one
- * of these tables is in the old generation, all that follow count as alive until the next full collection, and all they ever held: the
- * collector then copies the garbage of each request twice. A copy of the Map has no table before it.
+ * V8 reallocates such a map's hash table every few deletions, and each old table keeps its entries and points
+ * to its successor. Once one table is promoted to the old generation, all later tables and everything they
+ * ever held stay reachable until the next full collection, so the scavenger copies each request's garbage
+ * twice. Copying the map breaks that chain.
  */
 
-/** Larger ones take too long to copy. */
+/** Larger maps take too long to copy. */
 const entriesMax = 1024;
 
-/** The Map to go on with. Call it every few milliseconds. */
+/**
+ * Returns a fresh copy to use in place of `map`, or `map` itself if it is large. Call it every few
+ * milliseconds.
+ */
 export function youngCopy<K, V>(map: Map<K, V>): Map<K, V> {
   if (map.size > entriesMax) return map;
   const copy: Map<K, V> = new Map();

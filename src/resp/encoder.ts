@@ -1,10 +1,10 @@
 /**
- * The reply encoder: from a reply value to bytes, in the client's protocol.
+ * Encodes reply values as RESP2 or RESP3.
  *
- * A reply is appended to the connection's writer, after the replies before it, and the whole goes to the socket in
- * one write. For speed, room is made once a reply, the digits of a length are written by hand, and what is constant
- * is copied from a ready array. `encodeReply` is for any value; a handler that knows what it has may call `writeBulk`
- * and its like directly.
+ * Replies are appended to the connection's writer, which goes to the socket in one write. For speed, space is
+ * reserved once per reply, lengths are written digit by digit, and constants are copied from pre-encoded
+ * arrays. `encodeReply` accepts any value; a handler that knows the type can call `writeBulk` and the others
+ * directly.
  */
 
 import { assert, unreachable } from '../base/assert.ts';
@@ -22,7 +22,7 @@ import {
   type VerbatimReply,
 } from './value.ts';
 
-/** The two versions of the protocol in use. */
+/** The RESP version of a connection. */
 export type Protocol = 2 | 3;
 
 const CR = 0x0d;
@@ -37,16 +37,19 @@ const GREATER = 0x3e;
 const EQUALS = 0x3d;
 /** A type byte, ten digits, CR LF. */
 const headerBytesMax = 13;
-/** Up to here a loop is quicker than the call to `set`. */
+/** Up to this length a loop is faster than `set`. */
 const loopBytesMax = 32;
 const int31 = 0x8000_0000;
 
-/** Shorter ones are not worth looking whether their bytes are kept. */
+/** Shorter arrays are not worth a lookup in the encoding cache. */
 const keptItemsMin = 64;
-/** The bytes of long replies that many clients are sent, by protocol. */
+/** Cached encodings, per protocol, of long replies that are sent to many clients. */
 const keptBytes: WeakMap<readonly RespValue[], Map<Protocol, Uint8Array>> = new WeakMap();
 
-/** The bytes of this reply are kept from the first time it is sent, as long as it is there itself. It must not change. */
+/**
+ * Marks an array reply so that its encoding is cached on first use, for as long as the array lives. The array
+ * must not change afterwards.
+ */
 export function keepEncoded(items: readonly RespValue[]): readonly RespValue[] {
   keptBytes.set(items, new Map());
   return items;
@@ -65,7 +68,7 @@ function writeKept(writer: ByteWriter, items: readonly RespValue[], protocol: Pr
   return true;
 }
 
-/** Appends `value` to `writer`, in RESP2 or RESP3. The table in value.ts tells what becomes what. */
+/** Appends `value` to `writer` as RESP2 or RESP3. The table in value.ts shows the encoding of each type. */
 export function encodeReply(writer: ByteWriter, value: RespValue, protocol: Protocol): void {
   switch (typeof value) {
     case 'number':
@@ -146,7 +149,7 @@ function isArray(value: object): value is readonly RespValue[] {
   return Array.isArray(value);
 }
 
-/** Appends a bulk of any bytes. */
+/** Appends a bulk string. */
 export function writeBulk(writer: ByteWriter, bytes: Uint8Array): void {
   const length = bytes.length;
   writer.reserve(length + headerBytesMax + 2);
@@ -160,7 +163,7 @@ export function writeBulk(writer: ByteWriter, bytes: Uint8Array): void {
   writer.length = at + 2;
 }
 
-/** Appends a bulk of text in UTF-8. */
+/** Appends text as a UTF-8 bulk string. */
 export function writeBulkText(writer: ByteWriter, text: string): void {
   const length = text.length;
   writer.reserve(length + headerBytesMax + 2);
@@ -179,12 +182,12 @@ export function writeBulkText(writer: ByteWriter, text: string): void {
   writer.length = at + 2;
 }
 
-/** Appends the absence of a value. */
+/** Appends a null reply. */
 export function writeNull(writer: ByteWriter, protocol: Protocol): void {
   writeShort(writer, protocol === 3 ? NULL_RESP3 : NULL_RESP2);
 }
 
-/** Appends an integer reply. `value` must be a safe integer: exact, within 2^53. */
+/** Appends an integer reply. `value` must be a safe integer. */
 function writeInteger(writer: ByteWriter, value: number): void {
   if (value > -int31 && value < int31 && Math.trunc(value) === value) {
     writer.reserve(headerBytesMax + 1);
@@ -213,7 +216,7 @@ export function writeError(writer: ByteWriter, error: ErrorReply): void {
   writer.rawText(`-${error.line}\r\n`);
 }
 
-/** Appends the head of an array: its `count` items must follow. */
+/** Appends an array header, which must be followed by `count` items. */
 export function writeArrayHeader(writer: ByteWriter, count: number): void {
   writeHeader(writer, STAR, count);
 }
@@ -245,7 +248,7 @@ function writePackedMap(writer: ByteWriter, { bytes, spans }: PackedMapReply, pr
     const from = spans[span]!;
     const length = spans[span + 1]! - from;
     at = header(out, at, DOLLAR, length);
-    // A view to copy from costs as much as a longer loop.
+    // Creating a subarray to copy from is costly, so the loop wins up to a greater length here.
     if (length <= 4 * loopBytesMax) for (let i = 0; i < length; i++) out[at + i] = bytes[from + i]!;
     else out.set(bytes.subarray(from, from + length), at);
     at += length;
@@ -272,7 +275,7 @@ function writeHeader(writer: ByteWriter, type: number, count: number): void {
   writer.length = header(writer.bytes, writer.length, type, count);
 }
 
-/** Writes `type`, the digits of `count` and CR LF at `start`; returns where they end. */
+/** Writes `type`, the digits of `count` and CR LF at `start`. Returns the end offset. */
 function header(out: Uint8Array, start: number, type: number, count: number): number {
   out[start] = type;
   const at = writeDigits(out, start + 1, count);
@@ -281,7 +284,7 @@ function header(out: Uint8Array, start: number, type: number, count: number): nu
   return at + 2;
 }
 
-/** Appends a few ready bytes. */
+/** Appends a few pre-encoded bytes. */
 function writeShort(writer: ByteWriter, bytes: Uint8Array): void {
   writer.reserve(bytes.length);
   const out = writer.bytes;

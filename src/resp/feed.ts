@@ -1,12 +1,11 @@
 /**
- * The feed: bytes as they come off a socket, read as lines and as runs of known length.
+ * The input buffer of the RESP parsers: reads lines and fixed-length bulks from socket chunks.
  *
- * Requests and replies are cut by the network wherever it likes. The parsers want two things only: "the
- * next line" and "the next n bytes". The feed gives both, or says "not yet" and remembers how far it
- * came, so that no byte is looked at twice however small the pieces are.
+ * The network can split a request or reply anywhere. A read that needs more bytes reports that and remembers
+ * its progress, so no byte is scanned twice, however small the chunks are.
  *
- * What lies within one chunk is handed out as a view of that chunk; only what a chunk boundary cuts is copied, into a
- * buffer for lines or one for runs. These grow with the bytes that came, never with the length that was announced.
+ * Data within one chunk is returned as a view of that chunk. Only data that spans chunks is copied. The
+ * buffers grow with the bytes received, never with an announced length.
  */
 
 import { BYTES_EMPTY } from '../base/bytes.ts';
@@ -14,39 +13,43 @@ import { BYTES_EMPTY } from '../base/bytes.ts';
 const CR = 13;
 const LF = 10;
 
-/** The line is whole: see `lineBytes`, `lineStart`, `lineEnd`, `lineNext`. */
+/** The line is complete: see `lineBytes`, `lineStart`, `lineEnd` and `lineNext`. */
 const LINE_READY = 0;
 /** More bytes are needed. */
 export const LINE_PARTIAL = 1;
-/** More than the allowed bytes went by without the end of the line. */
+/** The line exceeds the length limit. */
 export const LINE_TOO_LONG = 2;
 
-/** What `takeBulk` gives when the bytes are not followed by CR LF. */
+/** Returned by `takeBulk` if the bulk is not followed by CR LF. */
 export const BULK_BROKEN: Uint8Array = new Uint8Array(0);
 
-/** So many pieces of a run are kept as they come, however small. */
+/** The first pieces of a bulk are stored individually, however small they are. */
 const piecesFree = 8;
-/** After those, a piece smaller than this is copied into a block, so that tiny pieces never pile up. */
+/** Later pieces below this size are coalesced into blocks, so that tiny pieces do not accumulate. */
 const pieceBytesMin = 4096;
 const blockBytes = 16_384;
 const lineBytesKept = 1024;
 
 export class ByteFeed {
-  /** The chunk being read; its bytes `[at, end)` are still to come. */
+  /** The current chunk. Its bytes `[at, end)` are unread. */
   chunk: Uint8Array = BYTES_EMPTY;
   at = 0;
   end = 0;
-  /** Where the present command or reply began, counted from the start of `chunk`; often negative. */
+  /**
+   * The start of the current command or reply, relative to `chunk`. Negative if it began in an earlier chunk.
+   */
   unitAt = 0;
 
-  /** The line last read: `lineBytes[lineStart..lineEnd)`, without what ends it. Good until the next read. */
+  /**
+   * The last line read is `lineBytes[lineStart..lineEnd)`, without its terminator. Valid until the next read.
+   */
   lineBytes: Uint8Array = BYTES_EMPTY;
   lineStart = 0;
   lineEnd = 0;
-  /** The byte after the terminator of the line last read, if one was asked for. */
+  /** The byte after the terminator of the last line, if it was requested. */
   lineNext = 0;
 
-  /** The chunk being read is the caller's. */
+  /** True if the current chunk still belongs to the caller. */
   #isLent = false;
   #queue: Uint8Array[] = [];
   #queueAt = 0;
@@ -60,7 +63,7 @@ export class ByteFeed {
   #blockLength = 0;
   #gathered = 0;
 
-  /** Adds bytes. The feed reads `chunk` itself: before the caller writes to it again, `keep` is to be called. */
+  /** Adds a chunk. It may be read in place, so call `detach` before reusing its memory. */
   push(chunk: Uint8Array): void {
     if (chunk.length === 0) return;
     if (this.at === this.end && this.#queue.length === 0) {
@@ -72,7 +75,7 @@ export class ByteFeed {
     }
   }
 
-  /** Copies what is not yet read of the chunk that was pushed, which may be written to afterwards. */
+  /** Copies the unread part of the pushed chunk, so that the caller can reuse it. */
   keep(): void {
     if (!this.#isLent) return;
     const { at } = this;
@@ -83,7 +86,7 @@ export class ByteFeed {
     this.#isLent = false;
   }
 
-  /** Turns to the next chunk once this one is read; false if there is none. Lets go of the old one. */
+  /** Releases the exhausted chunk and moves to the next. Returns false if there is none. */
   advance(): boolean {
     if (this.#queueAt === this.#queue.length) {
       this.#turnTo(BYTES_EMPTY);
@@ -107,32 +110,32 @@ export class ByteFeed {
     this.end = chunk.length;
   }
 
-  /** Bytes that came and were not yet handed out as part of a whole command or reply. */
+  /** The number of bytes received that are not yet part of a returned command or reply. */
   get bufferedBytes(): number {
     return this.end - this.unitAt + this.#queueBytes;
   }
 
-  /** Bytes of the present command or reply that were read so far. */
+  /** The number of bytes of the current command or reply read so far. */
   get unitBytes(): number {
     return this.at - this.unitAt;
   }
 
-  /** The present command or reply is whole; the next begins here. */
+  /** Marks the end of the current command or reply. */
   endUnit(): void {
     this.unitAt = this.at;
   }
 
-  /** Whether the start of a line is being kept from an earlier chunk. */
+  /** True if the start of a line is buffered from an earlier chunk. */
   get lineBegun(): boolean {
     return this.#lineLength > 0;
   }
 
-  /** The first byte of the line to be read. Only where there is one. */
+  /** The first byte of the next line. At least one byte must be available. */
   get lineFirst(): number {
     return this.#lineLength > 0 ? this.#line[0]! : this.chunk[this.at]!;
   }
 
-  /** Forgets everything. */
+  /** Discards all buffered data. */
   clear(): void {
     this.#queue = [];
     this.#queueAt = 0;
@@ -146,9 +149,9 @@ export class ByteFeed {
   }
 
   /**
-   * Reads up to the byte `terminator` and `after` (0 or 1) bytes more.
-   *
-   * @param bytesMax the terminator must be among the first `bytesMax` + 1 bytes.
+   * Reads up to and including the byte `terminator`, and then `after` (0 or 1) more bytes. Returns a `LINE_`
+   * status.
+   * @param bytesMax maximum length of the line without its terminator
    */
   readLine(terminator: number, after: 0 | 1, bytesMax: number): number {
     for (;;) {
@@ -204,9 +207,9 @@ export class ByteFeed {
   }
 
   /**
-   * Reads `length` bytes and the CR LF after them: a view of the chunk where they lie in one, else a copy;
-   * `undefined` if they have not all come (call again with the same length), `BULK_BROKEN` if they are
-   * not followed by CR LF.
+   * Reads `length` bytes and the following CR LF. Returns a view if they are within one chunk, and a copy
+   * otherwise. Returns `undefined` if more bytes are needed (call again with the same length), or
+   * `BULK_BROKEN` if the CR LF is missing.
    */
   takeBulk(length: number): Uint8Array | undefined {
     const count = length + 2;

@@ -1,10 +1,10 @@
 /**
- * Inline commands: the form for a person with a telnet, `SET greeting "hello\n"`. Words stand apart by
- * spaces; double quotes take escapes, single quotes only `\'`.
+ * Splits inline commands, the form typed into telnet: `SET greeting "hello\n"`. Arguments are separated by
+ * whitespace. Double quotes support escape sequences, single quotes only `\'`.
  *
- * The rules are those of `sdssplitargs` in Redis's sds.c, its oddities included: a quote may open in the
- * middle of a word, but after a closing quote only a space may follow. One difference: a zero byte is a
- * byte like any other here, where C ends the line.
+ * The rules are those of `sdssplitargs` in Redis's sds.c, including its quirks: a quote may open in the
+ * middle of an argument, but a closing quote must be followed by whitespace. One difference: a NUL byte is an
+ * ordinary byte here, whereas it ends the line in C.
  */
 
 const SPACE = 0x20;
@@ -16,7 +16,7 @@ const SINGLE = 0x27;
 const BACKSLASH = 0x5c;
 const X = 0x78;
 
-/** What follows a backslash in double quotes, where it is not itself: n, r, t, b, a. */
+/** The escapes in double quotes: `\n`, `\r`, `\t`, `\b` and `\a`. */
 const escapes: ReadonlyMap<number, number> = new Map([
   [0x6e, 0x0a],
   [0x72, 0x0d],
@@ -26,8 +26,9 @@ const escapes: ReadonlyMap<number, number> = new Map([
 ]);
 
 /**
- * The words of the line `bytes[start..end)`, copied (into one array that all of them share); none for a line of spaces; `undefined` where a quote
- * is not closed or something other than a space follows a closing quote.
+ * Splits the line `bytes[start..end)` into arguments, which are views of one new buffer. Returns an empty
+ * array for a blank line, and `undefined` if a quote is unclosed or a closing quote is not followed by
+ * whitespace.
  */
 export function splitInline(bytes: Uint8Array, start: number, end: number): Uint8Array[] | undefined {
   const words: Uint8Array[] = [];
@@ -72,7 +73,7 @@ export function splitInline(bytes: Uint8Array, start: number, end: number): Uint
   }
 }
 
-/** As C's `isspace`. */
+/** Equivalent to C's `isspace`. */
 function isSpace(byte: number): boolean {
   return byte === SPACE || (byte >= TAB && byte <= CR);
 }

@@ -1,12 +1,12 @@
 /**
- * Numbers as the Redis protocol and the Redis commands write them: decimal text in bytes.
+ * Parses and formats decimal numbers as RESP and the Redis commands do.
  *
- * Redis is strict about integers (`string2ll` in its util.c): an optional minus, no plus, no leading
- * zeros, no spaces, 64 bits signed. So `01`, `+1`, `-0` and ` 1` are not integers, and a value that is
- * not exactly what printing the number would give is never counted as one.
+ * Redis parses integers strictly (`string2ll` in util.c): signed 64 bits, an optional minus, and no plus,
+ * leading zeros or spaces. Only the canonical form is accepted, so `01`, `+1`, `-0` and ` 1` are not
+ * integers.
  *
- * At most 15 digits are exact in a JavaScript number and take the fast path; what is longer is read in two halves and
- * joined as a bigint.
+ * Up to 15 digits are exact in a JavaScript number and take the fast path. Longer integers are parsed in two
+ * halves and combined as a bigint.
  */
 
 const ZERO = 0x30;
@@ -18,8 +18,8 @@ const integerMax = 2n ** 63n - 1n;
 const half = 1_000_000_000n;
 
 /**
- * The signed 64-bit integer written in `bytes[start..end)`, by the strict rules of Redis: a number where
- * that is exact (within 2^53), else a bigint; `undefined` if it is not an integer or does not fit.
+ * Parses the signed 64-bit integer in `bytes[start..end)` by Redis's strict rules. Returns a number for a
+ * safe integer, a bigint for a larger one, and `undefined` if it is malformed or out of range.
  */
 export function parseInteger(
   bytes: Uint8Array,
@@ -46,13 +46,13 @@ export function parseInteger(
   return size <= BigInt(Number.MAX_SAFE_INTEGER) ? Number(value) : value;
 }
 
-/** As `parseInteger`, always as a bigint: for arithmetic that must stay exact over all 64 bits. */
+/** Like `parseInteger`, but always returns a bigint, for exact 64-bit arithmetic. */
 export function parseInteger64(bytes: Uint8Array, start = 0, end: number = bytes.length): bigint | undefined {
   const value = parseInteger(bytes, start, end);
   return value === undefined ? undefined : BigInt(value);
 }
 
-/** As `parseInteger`, but `undefined` also for integers beyond 2^53. */
+/** Like `parseInteger`, but returns `undefined` beyond the safe integer range. */
 export function parseSafeInteger(
   bytes: Uint8Array,
   start = 0,
@@ -62,7 +62,7 @@ export function parseSafeInteger(
   return typeof value === 'number' ? value : undefined;
 }
 
-/** The number written by up to 15 digits, or -1 if one of them is not a digit. */
+/** Parses up to 15 digits. Returns -1 if a byte is not a digit. */
 function digits(bytes: Uint8Array, start: number, end: number): number {
   let value = 0;
   for (let i = start; i < end; i++) {
@@ -73,14 +73,14 @@ function digits(bytes: Uint8Array, start: number, end: number): number {
   return value;
 }
 
-/** Whether a bigint fits a signed 64-bit integer, the only integers Redis stores and replies. */
+/** Returns true if a bigint fits in a signed 64-bit integer, the range of Redis integers. */
 export function fitsInteger64(value: bigint): boolean {
   return value >= integerMin && value <= integerMax;
 }
 
 /**
- * Writes the decimal digits of `value` (an integer from 0 to 2^31 - 1) at `at` and returns where they
- * end. The caller has made room for ten bytes.
+ * Writes the decimal digits of `value` (an integer from 0 to 2^31 - 1) at `at`, and returns the end offset.
+ * The caller must have reserved ten bytes.
  */
 export function writeDigits(out: Uint8Array, at: number, value: number): number {
   let end = at + digitCount(value);
@@ -111,9 +111,9 @@ const infinite = /^([+-]?)inf(?:inity)?$/i;
 const floatCharsMax = 5 * 1024;
 
 /**
- * The double a client wrote, as Redis reads one (`strtod` over all of the bytes): decimal with an
- * optional fraction and exponent, or `inf`. `undefined` for anything else, for spaces, for NaN and for what is too large or too small.
- * Unlike `strtod` it takes no hexadecimal.
+ * Parses a double as Redis does with `strtod`: a decimal with optional fraction and exponent, or `inf`.
+ * Returns `undefined` for anything else, including spaces, NaN, overflow and underflow. Unlike `strtod`, it
+ * rejects hexadecimal.
  */
 export function parseDouble(text: string): number | undefined {
   if (text.length > floatCharsMax) return undefined;
@@ -128,8 +128,8 @@ export function parseDouble(text: string): number | undefined {
 }
 
 /**
- * A double as Redis 7.2 writes it: a whole number up to 2^62 with all its digits, else the fewest that read back as the same double;
- * `inf`, `-inf` and `nan` as RESP3 has them.
+ * Formats a double as Redis 7.2 does: all digits for an integer up to 2^62, otherwise the shortest form that
+ * round-trips. Non-finite values are `inf`, `-inf` and `nan`, as in RESP3.
  */
 export function formatDouble(value: number): string {
   if (Number.isNaN(value)) return 'nan';
@@ -139,7 +139,7 @@ export function formatDouble(value: number): string {
   const size = Math.abs(value);
   if (size >= 0.001 && size < 10_000) return String(value);
   if (size >= 2 ** 53 && size <= 2 ** 62) return BigInt(value).toString();
-  // What is left has an exponent where it would take more than 7 zeros at its end, or 6 places.
+  // Use an exponent if the plain form needs more than 7 trailing zeros or more than 6 decimal places.
   const short = value.toExponential();
   const [mantissa, exponent] = short.split('e') as [string, string];
   const figures = mantissa.replace('.', '');

@@ -1,16 +1,18 @@
 /**
- * The request parser: from bytes off a socket to commands, each a list of arguments.
+ * The incremental request parser: turns a client's byte stream into commands, each an array of arguments.
  *
- * A client sends `*2 $3 GET $4 key7` (each line ended by CR LF), or an inline command, a plain line. The
- * parser follows Redis 7 (`processMultibulkBuffer` and `processInlineBuffer` in networking.c) in what it
- * takes, what it skips and how it words its errors. It differs on purpose in three things, so that a
- * stream means the same however the network cuts it and a client that counts wrong is told at once:
- * a limit is judged by the bytes of the line, not by what happens to be buffered; CR must be followed by
- * LF, and an argument by both; and the first byte of `$` is checked as soon as it is there.
+ * A client sends a multibulk request (`*2 $3 GET $4 key7`, each line ended by CR LF) or an inline command.
+ * The parser follows Redis 7 (`processMultibulkBuffer` and `processInlineBuffer` in networking.c) in what it
+ * accepts and skips, and in its error messages. It deliberately differs in three ways, so that the result
+ * does not depend on how the stream is split and a wrong length is reported at once:
  *
- * A command that lies whole in one chunk takes the fast path: count digits, make a view, skip the bytes. Where the
- * chunk ends in the middle, the parser keeps how far it came (`#count` arguments expected, `#present` ones had, the
- * length of the next one perhaps known), and the feed keeps the cut piece.
+ * - A limit applies to the length of the line, not to the amount that happens to be buffered.
+ * - CR must be followed by LF, and an argument by CR LF.
+ * - The leading `$` of an argument is checked as soon as it arrives.
+ *
+ * A command within one chunk takes the fast path: parse the length, create a view, skip the bytes. If the
+ * chunk ends inside a command, the parser keeps its progress (`#count`, `#args`, `#bulkLength`) and
+ * `ByteFeed` buffers the partial piece.
  */
 
 import { BYTES_EMPTY } from '../base/bytes.ts';
@@ -21,24 +23,24 @@ import { ProtocolError } from './protocol-error.ts';
 
 export { ProtocolError } from './protocol-error.ts';
 
-/** How much a client may ask for. All are checked before anything is kept. */
+/** Limits on a client's requests. Each is checked before the data is buffered. */
 export interface RequestLimits {
-  /** Arguments of one command, its name included. */
+  /** Maximum number of arguments of a command, including its name. */
   readonly argumentsMax: number;
-  /** Bytes of one argument. */
+  /** Maximum size of one argument. */
   readonly bulkBytesMax: number;
-  /** Bytes of an inline command, and of a line that announces a length, without the line's end. */
+  /** Maximum size of an inline command or a length line, without its terminator. */
   readonly inlineBytesMax: number;
-  /** Bytes of one command on the wire, lengths and line ends included. */
+  /** Maximum size of one command on the wire, including lengths and terminators. */
   readonly commandBytesMax: number;
-  /** Words the errors as Redis does for a client that has not yet given its password. */
+  /** Uses Redis's error messages for an unauthenticated client. */
   readonly unauthenticated?: boolean;
 }
 
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** The limits of Redis 7, and a bound on the whole command. */
+/** The limits of Redis 7, plus a limit on the size of the whole command. */
 export const REQUEST_LIMITS_DEFAULT: RequestLimits = {
   argumentsMax: MiB,
   bulkBytesMax: 512 * MiB,
@@ -46,7 +48,7 @@ export const REQUEST_LIMITS_DEFAULT: RequestLimits = {
   commandBytesMax: 64 * MiB,
 };
 
-/** The limits of Redis 7 for a client that must still authenticate. */
+/** The limits of Redis 7 for an unauthenticated client. */
 export const REQUEST_LIMITS_UNAUTHENTICATED: RequestLimits = {
   argumentsMax: 10,
   bulkBytesMax: 16 * KiB,
@@ -61,32 +63,32 @@ const CR = 0x0d;
 const LF = 0x0a;
 const ZERO = 0x30;
 const fastDigitsMax = 9;
-/** A power of two. */
+/** Size of the command name cache; a power of two. */
 const namesKept = 16;
 const nameBytesMax = 16;
 const namesNone: readonly Uint8Array[] = new Array<Uint8Array>(namesKept).fill(BYTES_EMPTY);
 
-/** What `#readLength` gives where it cannot give a length. */
+/** Status codes that `#readLength` returns in place of a length. */
 const LENGTH_NEGATIVE = -1;
 const LENGTH_PARTIAL = -2;
 const LENGTH_INVALID = -3;
 const LENGTH_TOO_LONG = -4;
 
-/** Parses the stream of one client. See the top of the file. */
+/** Parses the request stream of one client. */
 export class RequestParser {
-  /** May be replaced between two calls of `next`, as when the client has authenticated. */
+  /** May be replaced between calls of `next`, for example after authentication. */
   limits: RequestLimits;
 
   readonly #feed = new ByteFeed();
   #failure: ProtocolError | undefined;
-  /** Arguments the present command has, or 0 between commands. */
+  /** The announced argument count of the current command, or 0 between commands. */
   #count = 0;
   #present: Uint8Array[] = [];
-  /** So many of them are copies of our own. */
+  /** The number of leading `#args` that were already copied out of the caller's chunk. */
   #kept = 0;
   /** The announced length of the argument being read, or -1 before it is known. */
   #bulkLength = -1;
-  /** Command names last seen, see `#takeName`. */
+  /** Recently seen command names; see `#takeName`. */
   readonly #names: Uint8Array[] = [...namesNone];
 
   constructor(limits: RequestLimits = REQUEST_LIMITS_DEFAULT) {
@@ -94,23 +96,24 @@ export class RequestParser {
   }
 
   /**
-   * Bytes that were pushed and are not yet part of a command handed out. At most what was pushed since
-   * `next` last gave `undefined`, plus `commandBytesMax`.
+   * The number of pushed bytes that are not yet part of a returned command. At most `commandBytesMax` plus
+   * what was pushed since `next` last returned `undefined`.
    */
   get bufferedBytes(): number {
     return this.#feed.bufferedBytes;
   }
 
   /**
-   * Adds bytes that came from the client. The arguments handed out are views of `chunk` wherever they lie
-   * within it, so it must not be written to while they are used, nor before `keep` was called; and who keeps an argument
-   * for long copies it, or all of the chunk stays in memory. After a `ProtocolError` the bytes are dropped.
+   * Adds bytes from the client. After a `ProtocolError` they are discarded.
+   *
+   * Returned arguments may be views of `chunk`. Do not reuse the chunk while they are in use, or before
+   * calling `detach`. Copy an argument before retaining it for long, or it keeps the whole chunk alive.
    */
   push(chunk: Uint8Array): void {
     if (this.#failure === undefined) this.#feed.push(chunk);
   }
 
-  /** Copies what is still needed of the chunk that was pushed last, so that it may be written to. */
+  /** Copies everything that the parser still needs from the last chunk, so that the caller can reuse it. */
   keep(): void {
     this.#feed.keep();
     const present = this.#present;
@@ -120,10 +123,9 @@ export class RequestParser {
   }
 
   /**
-   * The arguments of the next whole command, at least one; `undefined` if none is there yet. They are to
-   * be read only.
-   *
-   * @throws ProtocolError where the client breaks the protocol or a limit, and at every call after that.
+   * Returns the arguments of the next complete command (at least one), or `undefined` if more bytes are
+   * needed. The caller must not modify them.
+   * @throws ProtocolError if the client violates the protocol or a limit, and on every later call
    */
   next(): Uint8Array[] | undefined {
     if (this.#failure !== undefined) throw this.#failure;
@@ -150,7 +152,7 @@ export class RequestParser {
     }
   }
 
-  /** Goes on with the arguments of the present command; `undefined` where the bytes end before they do. */
+  /** Continues reading the arguments of the current command. Returns `undefined` if more bytes are needed. */
   #nextArguments(): Uint8Array[] | undefined {
     const feed = this.#feed;
     const present = this.#present;
@@ -183,9 +185,9 @@ export class RequestParser {
   }
 
   /**
-   * Takes the command's name. Clients send the same few names over and over, so a small table by first
-   * byte and length keeps those last seen: the same name is then the same array, which saves making a
-   * view and lets the server remember by identity what the name means.
+   * Reads the command name. Clients repeat a few names, so they are interned in a small table indexed by
+   * first byte and length. This avoids creating a view, and lets the server cache the command lookup by array
+   * identity.
    */
   #takeName(length: number): Uint8Array | undefined {
     const feed = this.#feed;
@@ -207,8 +209,8 @@ export class RequestParser {
   }
 
   /**
-   * The number of a `*` or `$` line at the feed's cursor, or one of the `LENGTH_` values. The fast path
-   * takes up to nine digits that lie in the chunk; everything else goes by way of the feed's line.
+   * Reads the number of a `*` or `$` line, or returns a `LENGTH_` status. The fast path handles up to nine
+   * digits within the current chunk; everything else goes through `readLine`.
    */
   #readLength(): number {
     const feed = this.#feed;
@@ -258,7 +260,10 @@ export class RequestParser {
     this.#fail(count === LENGTH_TOO_LONG ? 'too big mbulk count string' : 'invalid multibulk length');
   }
 
-  /** The words of an inline command, none for an empty line; `undefined` where the line is not whole. */
+  /**
+   * Returns the arguments of an inline command, an empty array for a blank line, or `undefined` if the line
+   * is incomplete.
+   */
   #nextInline(): Uint8Array[] | undefined {
     const feed = this.#feed;
     const status = feed.readLine(LF, 0, this.limits.inlineBytesMax);
@@ -274,7 +279,7 @@ export class RequestParser {
     return words;
   }
 
-  /** Drops what is buffered and ends the parser. */
+  /** Discards buffered data and fails the parser permanently. */
   #fail(problem: string): never {
     this.#failure = new ProtocolError(problem);
     this.#feed.clear();
@@ -285,7 +290,7 @@ export class RequestParser {
   }
 }
 
-/** A byte of the client's in an error message: as it is if it can be printed, else in hexadecimal. */
+/** Formats a byte for an error message: as is if it is printable, otherwise in hexadecimal. */
 function shown(byte: number): string {
   if (byte >= 0x20 && byte < 0x7f) return String.fromCharCode(byte);
   return `\\x${byte.toString(16).padStart(2, '0')}`;

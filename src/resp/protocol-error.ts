@@ -1,14 +1,13 @@
 /**
- * The error of a parser that cannot go on: the other side does not speak the protocol, or asks for more
- * than the limits allow. There is no way back to a command boundary after it, so the connection is
- * closed once the error was sent.
+ * The fatal error of a parser: the peer violated the protocol or exceeded a limit. The parser cannot find the
+ * next command boundary, so the connection is closed after the error is sent.
  */
 
-/** Thrown by the parsers. The message is worded as Redis words it, without the code `ERR`. */
+/** Thrown by the parsers. The message is that of Redis, without the `ERR` prefix. */
 export class ProtocolError extends Error {
   override readonly name = 'ProtocolError';
 
-  /** @param problem what follows `Protocol error: `. */
+  /** @param problem the text after `Protocol error: ` */
   constructor(problem: string) {
     super(`Protocol error: ${problem}`);
   }

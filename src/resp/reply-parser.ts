@@ -1,13 +1,12 @@
 /**
- * The reply parser: from the bytes a server sends to reply values, in RESP2 and RESP3. For clients, tools
- * and tests; the counterpart of encoder.ts, and in RESP3 its exact inverse (a string comes back as the
- * `Uint8Array` it was sent as).
+ * The incremental RESP2 and RESP3 reply parser, for clients, tools and tests. In RESP3 it is the exact
+ * inverse of encoder.ts, except that a string is returned as its bytes.
  *
- * Open aggregates are a stack: an array, map, set or push waits for its announced number of items, each finished
- * value goes to the topmost, and a full one is itself a finished value. The depth of the stack, the number of values
- * and the bytes of one reply are limited, and nothing is allocated from an announced count.
+ * Incomplete aggregates (array, map, set, push) form a stack. Each parsed value is added to the top one,
+ * which becomes a value itself once it has all its items. The depth, the number of values and the size of a
+ * reply are limited, and nothing is allocated based on an announced count.
  *
- * An attribute (`|`) is read and dropped. Streamed strings and aggregates (`$?`, `*?`), which no server
+ * Attributes (`|`) are parsed and discarded. Streamed strings and aggregates (`$?`, `*?`), which no server
  * sends, are errors.
  */
 
@@ -28,17 +27,17 @@ import {
   VerbatimReply,
 } from './value.ts';
 
-/** How much a server may send. */
+/** Limits on a server's replies. */
 export interface ReplyLimits {
-  /** Aggregates within aggregates. */
+  /** Maximum nesting depth of aggregates. */
   readonly depthMax: number;
-  /** Values in one reply, those within aggregates included. */
+  /** Maximum number of values in one reply, including nested ones. */
   readonly valuesMax: number;
-  /** Bytes of one bulk. */
+  /** Maximum size of one bulk string. */
   readonly bulkBytesMax: number;
-  /** Bytes of one line, without its end. */
+  /** Maximum size of one line, without its terminator. */
   readonly lineBytesMax: number;
-  /** Bytes of one reply on the wire. */
+  /** Maximum size of one reply on the wire. */
   readonly replyBytesMax: number;
 }
 
@@ -55,7 +54,7 @@ export const REPLY_LIMITS_DEFAULT: ReplyLimits = {
 const CR = 0x0d;
 const LF = 0x0a;
 
-/** An open aggregate: its kind, how many values it still wants, and those it has. */
+/** An incomplete aggregate: its type, the number of missing items, and the items so far. */
 interface Aggregate {
   readonly type: string;
   missing: number;
@@ -65,9 +64,9 @@ interface Aggregate {
 const aggregates = '*%~>|';
 const bulks = '$=!';
 
-/** Marks "not whole yet" inside the parser, where `undefined` and `null` are taken. */
+/** Signals that more bytes are needed. `undefined` and `null` already have other meanings. */
 const partial: unique symbol = Symbol('partial');
-/** Marks an aggregate that was opened rather than a value. */
+/** Signals that an aggregate was opened and no value is complete yet. */
 const opened: unique symbol = Symbol('opened');
 
 /** Parses the replies of one server. */
@@ -78,7 +77,7 @@ export class ReplyParser {
   #failure: ProtocolError | undefined;
   #openAggregates: Aggregate[] = [];
   #values = 0;
-  /** The type of the bulk whose length is known but whose bytes have not all come, or empty. */
+  /** The type of the bulk whose payload is being read, or empty. */
   #bulkType = '';
   #bulkLength = 0;
 
@@ -86,20 +85,19 @@ export class ReplyParser {
     this.limits = limits;
   }
 
-  /** Bytes that were pushed and are not yet part of a reply handed out. */
+  /** The number of pushed bytes that are not yet part of a returned reply. */
   get bufferedBytes(): number {
     return this.#feed.bufferedBytes;
   }
 
-  /** Adds bytes. Bulks are handed out as views of `chunk` where they can be, so it is not to be reused. */
+  /** Adds bytes. Bulk strings may be returned as views of `chunk`, so do not reuse it. */
   push(chunk: Uint8Array): void {
     if (this.#failure === undefined) this.#feed.push(chunk);
   }
 
   /**
-   * The next whole reply; `undefined` if none is there yet.
-   *
-   * @throws ProtocolError where the server breaks the protocol or a limit, and at every call after that.
+   * Returns the next complete reply, or `undefined` if more bytes are needed.
+   * @throws ProtocolError if the server violates the protocol or a limit, and on every later call
    */
   next(): RespValue | undefined {
     if (this.#failure !== undefined) throw this.#failure;
@@ -115,7 +113,10 @@ export class ReplyParser {
     }
   }
 
-  /** Adds a finished value to the topmost aggregate, and closes those that are full; the reply once whole. */
+  /**
+   * Adds a value to the top aggregate and closes the aggregates that are full. Returns the reply once it is
+   * complete.
+   */
   #place(item: RespValue): RespValue | undefined {
     let value = item;
     for (;;) {
@@ -146,7 +147,7 @@ export class ReplyParser {
     return this.#readLineValue(type);
   }
 
-  /** The values that are one line. */
+  /** Parses the types that consist of a single line. */
   #readLineValue(type: string): RespValue {
     const { lineBytes, lineStart, lineEnd } = this.#feed;
     const start = lineStart + 1;
@@ -179,7 +180,7 @@ export class ReplyParser {
     }
   }
 
-  /** Opens an aggregate, or gives the value of an empty or absent one. */
+  /** Opens an aggregate, or returns the value of an empty or null one. */
   #open(type: string): RespValue | typeof opened {
     const { lineBytes, lineStart, lineEnd } = this.#feed;
     const count = parseInteger(lineBytes, lineStart + 1, lineEnd);
@@ -226,7 +227,7 @@ export class ReplyParser {
   }
 }
 
-/** The value of an aggregate that has all its items. */
+/** Converts a complete aggregate to its value. */
 function closed(aggregate: Aggregate): RespValue {
   const { type, items } = aggregate;
   if (type === '*') return items;

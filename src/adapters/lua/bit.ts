@@ -1,15 +1,15 @@
 /**
- * The library `bit` of scripts: bits of 32-bit numbers (https://bitop.luajit.org/api.html).
+ * The `bit` library of scripts: bitwise operations on 32-bit integers (https://bitop.luajit.org/api.html).
  */
 
 import type { LuaFunction, LuaState } from './state.ts';
 
-/** Added to a number it leaves the whole part, rounded, in the lower 32 bits of the sum. */
+/** Adding this to a double leaves the rounded integer in the low 32 bits of the sum's mantissa. */
 const roundingBias = 2 ** 52 + 2 ** 51;
 
 const double = new DataView(new ArrayBuffer(8));
 
-/** Any number as a signed one of 32 bits: the nearest whole one, modulo 2^32. */
+/** Converts a number to a signed 32-bit integer: the nearest integer, modulo 2^32. */
 export function toBits(value: number): number {
   double.setFloat64(0, value + roundingBias);
   return double.getInt32(4);
@@ -20,7 +20,7 @@ function swap(bits: number): number {
   return double.getInt32(0, true);
 }
 
-/** @param digits negative for capitals */
+/** @param digits negative for upper case */
 function hex(bits: number, digits: number): string {
   const count = Math.min(8, Math.abs(digits));
   const text = (bits >>> 0)

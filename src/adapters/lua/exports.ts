@@ -1,20 +1,21 @@
 /**
- * The C API of Lua 5.1 (https://www.lua.org/manual/5.1/manual.html#3) as far as it is used, and what belongs to its
- * compiled form. A pointer is a place in memory, `L` the pointer to a Lua state. A `const char *` is a pointer to bytes.
+ * Types for the exports of the compiled interpreter: the parts of the Lua 5.1 C API in use
+ * (https://www.lua.org/manual/5.1/manual.html#3), and the Emscripten runtime. A pointer, including a
+ * `const char *`, is an offset into WebAssembly memory. `L` points to a Lua state.
  */
 
 import type { WasmGlobal, WasmMemory, WasmTable } from './webassembly.ts';
 
-/** Indices that name no place of the stack. */
+/** Pseudo-indices. */
 export const REGISTRY: number = -10_000;
 export const GLOBALS: number = -10_002;
-/** The first value that a function was made with. */
+/** Pseudo-index of the first upvalue of the running function. */
 export const UPVALUE: number = -10_003;
 
-/** All results of a call are wanted. */
+/** `LUA_MULTRET`: a call returns all its results. */
 export const MULTIPLE: number = -1;
 
-/** What `lua_type` answers. */
+/** Results of `lua_type`. */
 export const NIL = 0;
 export const BOOLEAN = 1;
 export const LIGHT_USERDATA = 2;
@@ -33,7 +34,7 @@ export interface LuaExports {
   setThrew(threw: number, value: number): void;
   stackSave(): number;
   stackRestore(pointer: number): void;
-  /** The stack of C grows down from its base to its end; the heap begins at the base. */
+  /** The C stack grows down from its base to its end. The heap starts at the base. */
   emscripten_stack_get_base(): number;
   emscripten_stack_get_end(): number;
 
@@ -42,9 +43,9 @@ export interface LuaExports {
   luaopen_string(L: number): number;
   luaopen_table(L: number): number;
   luaopen_math(L: number): number;
-  /** 0: the function is on the stack; else the error. */
+  /** Returns 0 and pushes the compiled function, or returns an error code and pushes the message. */
   luaL_loadbuffer(L: number, bytes: number, length: number, name: number): number;
-  /** Pushes where the function at that level of calls is: `user_script:5:`. */
+  /** Pushes the source position of the function at that call level, such as `user_script:5:`. */
   luaL_where(L: number, level: number): void;
   luaL_checkstack(L: number, count: number, message: number): void;
   luaL_ref(L: number, table: number): number;
@@ -65,7 +66,7 @@ export interface LuaExports {
   lua_rawequal(L: number, a: number, b: number): number;
   lua_toboolean(L: number, index: number): number;
   lua_tonumber(L: number, index: number): number;
-  /** Makes a number on the stack a string. The length is written to where `length` points, if that is not 0. */
+  /** Converts a number on the stack to a string in place. Writes the length to `length` unless that is 0. */
   lua_tolstring(L: number, index: number, length: number): number;
   lua_topointer(L: number, index: number): number;
   lua_tocfunction(L: number, index: number): number;

@@ -1,6 +1,7 @@
 /**
- * Functions of Lua's library that read and write whole numbers, for those that need more than 32 bits, such as times in
- * milliseconds: compiled to WebAssembly, C takes them for 32. All else is left to Lua.
+ * Wrappers that give Lua's integer formatting and parsing 64-bit range, which values such as millisecond
+ * timestamps need. A C `long` has only 32 bits in WebAssembly. All other cases are passed to Lua's own
+ * functions.
  */
 
 import { byteString } from '../../base/bytes.ts';
@@ -8,23 +9,23 @@ import { NIL, NUMBER, STRING } from './exports.ts';
 import type { LuaFunction, LuaState } from './state.ts';
 import { ofC } from './values.ts';
 
-/** A place in a format: flags, width, precision, and the kind. */
+/** A conversion specifier: flags, width, precision and conversion character. */
 const place = /%(%|([-+ #0]*)(\d*)(?:\.(\d*))?(.?))/gs;
 
 const placeMax = 2 ** 31 - 1;
 
-/** Spaces of C, a sign, digits. */
+/** C whitespace, an optional sign, and digits. */
 const anyBase = /^[ \t-\r]*([-+]?)([\da-z]+)[ \t-\r]*$/i;
 const hexadecimal = /^[ \t-\r]*([-+]?)(?:0x(?=[\da-f]))?([\da-z]+)[ \t-\r]*$/i;
 const unsignedMax = 2n ** 64n - 1n;
 
-/** Whether C would write the number wrong. */
+/** Returns true if the 32-bit C library would format the number incorrectly. */
 function isLong(kind: string, value: number): boolean {
   if (kind === 'd' || kind === 'i') return Math.abs(value) >= 2 ** 31 || Number.isNaN(value);
   return /[uoxX]/.test(kind) && (value < 0 || value >= 2 ** 31 || Number.isNaN(value));
 }
 
-/** What `printf` writes for a whole number of 64 bits. */
+/** Formats a 64-bit integer as `printf` does. */
 export function formatInteger(
   flags: string,
   width: string,
@@ -34,7 +35,7 @@ export function formatInteger(
 ): string {
   const fits = value > -(2 ** 63) && value < 2 ** 63;
   const isSigned = kind === 'd' || kind === 'i';
-  // What does not fit becomes what processors make of it.
+  // An out-of-range value converts as it does in hardware.
   const outside = isSigned || !(value > 0) ? -(2n ** 63n) : value < 2 ** 64 ? BigInt(value) : 0n;
   const whole = fits ? BigInt(Math.trunc(value)) : outside;
   const size = isSigned ? (whole < 0n ? -whole : whole) : BigInt.asUintN(64, whole);
@@ -50,7 +51,7 @@ export function formatInteger(
   return flags.includes('-') ? text.padEnd(Number(width)) : text.padStart(Number(width));
 }
 
-/** Goes before `string.format`: writes such numbers itself, and puts them into the text as strings. */
+/** Wraps `string.format`: formats large integers here, and passes them on as `%s` arguments. */
 export function formatLong(lua: LuaState, original: LuaFunction): LuaFunction {
   const { api } = lua;
   return (L) => {
@@ -66,7 +67,7 @@ export function formatLong(lua: LuaState, original: LuaFunction): LuaFunction {
       if (rest === '%') return all;
       argument++;
       const value = api.lua_isnumber(L, argument) === 0 ? 0 : api.lua_tonumber(L, argument);
-      // What Lua refuses is left to it.
+      // Leave invalid specifiers for Lua to reject.
       if (!isLong(kind, value) || width.length > 2 || (precision ?? '').length > 2) return all;
       lua.pushText(L, formatInteger(flags, width, precision, kind, value));
       api.lua_replace(L, argument);
@@ -78,14 +79,17 @@ export function formatLong(lua: LuaState, original: LuaFunction): LuaFunction {
   };
 }
 
-/** What `strtoul` of C reads for 64 bits, if there is nothing else in the text. @param base from 2 to 36 */
+/**
+ * Parses the whole text as a 64-bit `strtoul` does. Returns undefined if it is not a number.
+ * @param base from 2 to 36
+ */
 function parseInteger(text: string, base: number): number | undefined {
   const [, sign, digits = ''] = (base === 16 ? hexadecimal : anyBase).exec(text) ?? [];
   let size = 0n;
   for (const digit of digits) {
     const value = Number.parseInt(digit, 36);
     if (value >= base) return undefined;
-    // The greatest there is stands for all that is greater.
+    // Stop accumulating after an overflow; the result saturates.
     if (size <= unsignedMax) size = size * BigInt(base) + BigInt(value);
   }
   if (digits === '') return undefined;
@@ -93,13 +97,13 @@ function parseInteger(text: string, base: number): number | undefined {
   return Number(sign === '-' ? BigInt.asUintN(64, -size) : size);
 }
 
-/** Goes before `tonumber`: reads numbers of another base than ten itself. */
+/** Wraps `tonumber`: parses numbers in bases other than 10 here. */
 export function parseLong(lua: LuaState, original: LuaFunction): LuaFunction {
   const { api } = lua;
   return (L) => {
     const base = api.lua_type(L, 2) <= NIL ? 10 : lua.checkInteger(L, 2);
     const type = api.lua_type(L, 1);
-    // What Lua refuses is left to it.
+    // Leave invalid arguments for Lua to reject.
     const isOurs = base !== 10 && base >= 2 && base <= 36 && (type === STRING || type === NUMBER);
     if (!isOurs) return original(L);
     const value = parseInteger(ofC(lua.textAt(L, 1)), base);
@@ -110,8 +114,9 @@ export function parseLong(lua: LuaState, original: LuaFunction): LuaFunction {
 }
 
 /**
- * Goes before functions that take places in a string: one behind all that a string can have may as well be the greatest there
- * is. @param first argument that is a place; all behind it are
+ * Wraps a function that takes string positions, and clamps them to 32 bits. No string is that long, so the
+ * result is the same.
+ * @param first index of the first position argument; all later arguments are positions too
  */
 export function placeLong(lua: LuaState, first: number, original: LuaFunction): LuaFunction {
   const { api } = lua;

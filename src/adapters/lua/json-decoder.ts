@@ -1,13 +1,11 @@
-/**
- * `cjson.decode`: reads JSON and pushes what it says, as lua-cjson 2.1 does.
- */
+/** `cjson.decode`: parses JSON onto the Lua stack, compatibly with lua-cjson 2.1. */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
 import { LuaError, type LuaState } from './state.ts';
 
 export interface DecodeOptions {
   readonly depthMax: number;
-  /** Takes what is no JSON but a number to C: `nan`, `inf`, `0x1f`, `+5`. */
+  /** Accepts numbers that C parses but JSON forbids: `nan`, `inf`, `0x1f`, `+5`. */
   readonly takesInvalidNumbers: boolean;
 }
 
@@ -39,9 +37,9 @@ const escapes: Readonly<Record<string, string>> = {
   t: '\t',
 };
 
-/** What `strtod` of C reads. */
+/** The syntax that C's `strtod` accepts. */
 const number = /[+-]?(?:0x[\da-f]+(?:\.[\da-f]*)?|inf(?:inity)?|nan|(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?)/iy;
-/** Of these only the ones that JSON does not have. */
+/** The prefixes of numbers that `strtod` accepts and JSON does not. */
 const invalidNumber = /\+|-?(?:0(?:x|\d)|inf|nan)/iy;
 const plainText = /[^"\\\0]*/y;
 const space = /[ \t\n\r]*/y;
@@ -65,10 +63,10 @@ export class JsonDecoder {
     this.#options = options;
   }
 
-  /** Pushes the value that the whole text stands for. */
+  /** Parses the whole text and pushes its value. */
   decode(): void {
     const text = this.#text;
-    // The first two characters of any JSON are ASCII: a zero among them tells another encoding.
+    // The first two characters of JSON are ASCII, so a zero byte among them indicates UTF-16 or UTF-32.
     if (text.length >= 2 && (text[0] === '\0' || text[1] === '\0')) {
       throw new LuaError('JSON parser does not support UTF-16 or UTF-32');
     }
@@ -146,7 +144,7 @@ export class JsonDecoder {
     return text === undefined ? undefined : Number.parseInt(text.slice(1), 16);
   }
 
-  /** What stands after a backslash, in UTF-8: one unit of UTF-16, or two. */
+  /** Decodes a `\u` escape, or a surrogate pair of them, to UTF-8. */
   #unicode(): ByteString | undefined {
     const unit = this.#unit();
     if (unit === undefined || (unit & 0xfc00) === 0xdc00) return undefined;

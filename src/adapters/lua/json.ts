@@ -1,8 +1,8 @@
 /**
- * The library `cjson` of scripts (https://kyne.au/~mark/software/lua-cjson-manual.html).
+ * The `cjson` library of scripts (https://kyne.au/~mark/software/lua-cjson-manual.html).
  *
- * What a script sets of it (`encode_max_depth` and its like) holds until the script ends: in Redis it holds for all
- * scripts after it.
+ * Settings such as `encode_max_depth` last only until the script ends. In Redis they persist for later
+ * scripts.
  */
 
 import { ByteWriter } from '../../base/bytes.ts';
@@ -11,7 +11,7 @@ import { JsonDecoder } from './json-decoder.ts';
 import { LuaArgumentError, LuaError, type LuaFunction, type LuaState } from './state.ts';
 
 interface Options {
-  /** A table with so many holes is an error, or an object. */
+  /** Whether an excessively sparse array is encoded as an object instead of raising an error. */
   sparseConvert: boolean;
   sparseRatio: number;
   sparseSafe: number;
@@ -37,7 +37,7 @@ const usual: Options = {
   takesInvalidNumbers: true,
 };
 
-/** How each byte is written in a string, where not as it is. */
+/** The escape sequence for each byte in a string, or undefined if it needs none. */
 const escaped: readonly (string | undefined)[] = Array.from({ length: 256 }, (_, code) => {
   const known = { 8: '\\b', 9: '\\t', 10: '\\n', 12: '\\f', 13: '\\r', 34: '\\"', 47: '\\/', 92: '\\\\' }[
     code
@@ -58,7 +58,7 @@ class JsonEncoder {
     this.#options = options;
   }
 
-  /** Writes the value on top of the stack, and leaves it there. */
+  /** Encodes the value on top of the stack without popping it. */
   write(depth: number): void {
     const { api, machine } = this.#lua;
     const L = this.#L;
@@ -109,7 +109,7 @@ class JsonEncoder {
     if (depth > this.#options.encodeDepthMax) {
       throw new LuaError(`Cannot serialise, excessive nesting (${depth})`);
     }
-    // Room for this table, and for what writes a number.
+    // Stack space for this table and for `formatNumber`.
     this.#lua.reserve(L, 8);
     const length = this.#listLength();
     if (length === 0) {
@@ -125,7 +125,10 @@ class JsonEncoder {
     this.out.u8(0x5d);
   }
 
-  /** The greatest key of a table whose keys are whole numbers from 1 on; 0 for any other. */
+  /**
+   * Returns the largest key of a table whose keys are all positive integers, or 0 if the table must be
+   * encoded as an object.
+   */
   #listLength(): number {
     const { api, machine } = this.#lua;
     const L = this.#L;
@@ -177,7 +180,7 @@ class JsonEncoder {
 
 export class LuaJson {
   readonly #lua: LuaState;
-  /** Of the library, and of each `cjson.new()` of the script that runs. */
+  /** The options of the global `cjson`, then those of each `cjson.new()` in the running script. */
   #options: Options[] = [{ ...usual }];
   readonly #pointers: readonly (readonly [string, number])[];
 
@@ -187,17 +190,17 @@ export class LuaJson {
     this.#pointers = Object.entries(functions).map(([name, run]) => [name, lua.pointerTo(run)]);
   }
 
-  /** What scripts before have set is forgotten. */
+  /** Discards the settings of earlier scripts. */
   reset(): void {
     this.#options = [{ ...usual }];
   }
 
-  /** Pushes the table of the library. */
+  /** Pushes the library table. */
   push(): void {
     this.#push(this.#lua.main, 0);
   }
 
-  /** Pushes a table whose functions go by options of their own. */
+  /** Pushes a library table whose functions use the options at the given index. */
   #push(L: number, options: number): void {
     const { api } = this.#lua;
     this.#lua.reserve(L, 4);
@@ -215,7 +218,7 @@ export class LuaJson {
     api.lua_setfield(L, -2, this.#lua.name('null'));
   }
 
-  /** Of the function that was called. */
+  /** Returns the options of the running function, whose upvalue is their index. */
   #optionsOf(L: number): Options {
     return this.#options[this.#lua.api.lua_tonumber(L, UPVALUE)]!;
   }
@@ -293,7 +296,10 @@ export class LuaJson {
     };
   }
 
-  /** @param most arguments that the function takes */
+  /**
+   * Checks the argument count of a setter and returns its options.
+   * @param max the maximum number of arguments
+   */
   #optionsToSet(L: number, most: number): Options {
     if (this.#lua.api.lua_gettop(L) <= most) return this.#optionsOf(L);
     throw new LuaArgumentError(most + 1, 'found too many arguments');

@@ -1,6 +1,6 @@
 /**
- * Libraries of functions: what `redis.register_function` takes while one is loaded, checked in the order and in the words of
- * Redis.
+ * Function libraries: implements `redis.register_function` during FUNCTION LOAD, with the validation order
+ * and error messages of Redis.
  *
  * https://redis.io/docs/latest/develop/interact/programmability/functions-intro/
  */
@@ -13,7 +13,7 @@ import { LuaError, type LuaState } from './state.ts';
 const wrongName =
   'Library names can only contain letters, numbers, or underscores(_) and must be at least one character long';
 
-/** A function, and the reference to what it runs. */
+/** A registered function and the Lua registry reference to its callback. */
 export interface RegisteredFunction extends LibraryFunction {
   readonly reference: number;
 }
@@ -24,14 +24,14 @@ function refuse(message: string): never {
 
 export class LuaLibrary {
   readonly #lua: LuaState;
-  /** Those of the library that is loaded. */
+  /** The functions registered by the library being loaded. */
   readonly functions: Map<string, RegisteredFunction> = new Map();
 
   constructor(lua: LuaState) {
     this.#lua = lua;
   }
 
-  /** `redis.register_function(name, callback)`, or a table that has both. */
+  /** Implements `redis.register_function(name, callback)` and its form with a table of named arguments. */
   register(L: number): number {
     const count = this.#lua.api.lua_gettop(L);
     if (count < 1 || count > 2) refuse('wrong number of arguments to redis.register_function');
@@ -72,7 +72,7 @@ export class LuaLibrary {
       if (api.lua_isstring(L, -2) === 0) {
         refuse('named argument key given to redis.register_function is not a string');
       }
-      // Of a copy: a number that was made a string would not be found again.
+      // Convert a copy: turning a numeric key into a string in place would break `lua_next`.
       api.lua_pushvalue(L, -2);
       const key = this.#lua.textAt(L, -1).toLowerCase();
       this.#lua.pop(L);

@@ -1,13 +1,13 @@
 /**
- * A machine for Lua 5.1: the interpreter of lua.org compiled to WebAssembly, with a memory of its own.
+ * A Lua 5.1 virtual machine: the lua.org interpreter compiled to WebAssembly, with its own memory.
  *
- * Of the package `wasmoon-lua5.1` only the compiled interpreter is taken. It has the whole C API of Lua, and can reach
- * nothing but what is imported here: memory, and the two halves of `longjmp`, by which Lua ends what failed. Each call of the
- * operating system that the C library would make (files, clocks, the end of the process) throws.
+ * Only the compiled interpreter of the `wasmoon-lua5.1` package is used. It exports the whole Lua C API and
+ * can reach only what is imported here: memory management, and the `setjmp` and `longjmp` that Lua uses for
+ * errors. Every system call of the C library (files, clocks, exit) throws.
  *
- * Whatever runs is ended when its time is up (`wasm-meter.ts`), by an exception that no Lua code can catch. After that, and
- * after any other exception that is not Lua's own, the machine is in the middle of something: `restore` sets its memory
- * back to where `keep` was called, which takes microseconds.
+ * Code that exceeds its time limit is interrupted (`wasm-meter.ts`) by an exception that Lua cannot catch.
+ * That, or any other non-Lua exception, leaves the interpreter in an inconsistent state. `restore` then
+ * resets its memory to the last `snapshot`, which takes microseconds.
  */
 
 import { readFileSync } from 'node:fs';
@@ -17,25 +17,25 @@ import type { LuaExports } from './exports.ts';
 import { meter } from './wasm-meter.ts';
 import { WASM, type WasmModule, wrapperOf } from './webassembly.ts';
 
-/** Thrown through everything that runs when its time is up. */
+/** Thrown when the time limit is exceeded. It unwinds all running Lua code. */
 export class LuaTimeout extends Error {
   override readonly name = 'LuaTimeout';
 }
 
-/** Thrown where Lua ends its process: an error that nothing in Lua was there to catch, such as no memory. */
+/** Thrown where Lua would abort the process: on an unprotected error, such as running out of memory. */
 export class LuaPanic extends Error {
   override readonly name = 'LuaPanic';
 }
 
-/** Thrown by `longjmp`, caught where Lua called `setjmp`. */
+/** Thrown by `longjmp`, and caught where Lua called `setjmp`. */
 class LongJump {}
 
 const pageBytes = 65_536;
-/** Turns of loops between two looks at the clock: 50 to 500 µs. */
+/** Loop iterations between two clock checks, which is 50 to 500 µs. */
 const fuelOfTick = 50_000;
-/** Of `spend`. */
+/** Steps reported to `spend` between two clock checks. */
 const stepsOfTick = 10_000;
-/** One step for so many bytes. */
+/** Number of bytes that count as one step. */
 const bytesOfStep = 100;
 
 const wrapPlain = wrapperOf(0, 0);
@@ -70,7 +70,7 @@ function compile(): { readonly module: WasmModule; readonly tickAt: number } {
   return compiled;
 }
 
-/** What this thread has used of a processor; on older releases of Node.js, the process. */
+/** Returns the CPU time used by this thread, or by the process on older Node.js releases. */
 export function busyMilliseconds(): number {
   const { user, system } = process.threadCpuUsage?.() ?? process.cpuUsage();
   return (user + system) / 1000;
@@ -82,20 +82,20 @@ function refuse(name: string): never {
 
 export class LuaMachine {
   readonly exports: LuaExports;
-  /** The memory: other arrays after it has grown. */
+  /** Views of the WebAssembly memory. Both are replaced when it grows. */
   bytes: Uint8Array;
   view: DataView;
   readonly #bytesMax: number;
-  /** No sooner than this the time can be up. */
+  /** The earliest time at which the CPU time limit can be exceeded. */
   #deadline = 0;
   #time = Number.POSITIVE_INFINITY;
-  /** Processor time at the first look at the clock; 0 before it. */
+  /** CPU time at the first clock check; 0 before it. */
   #busySince = 0;
   #spent = 0;
   #kept: { readonly at: number; readonly bytes: Uint8Array }[] = [];
   #bytesKept = 0;
 
-  /** @param bytesMax what the machine may use, its stack of 4 MiB included */
+  /** @param bytesMax the memory limit, including the 4 MiB stack */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
     const { module, tickAt } = compile();
@@ -119,7 +119,7 @@ export class LuaMachine {
 
   #imports(): Readonly<Record<string, unknown>> {
     return {
-      /** Calls a function as C does after `setjmp`. */
+      /** Calls a function under `setjmp`, catching its `longjmp`. */
       invoke_vii: (index: number, a: number, b: number): void => {
         const { exports } = this;
         const stack = exports.stackSave();
@@ -148,12 +148,12 @@ export class LuaMachine {
     };
   }
 
-  /** Asked by `malloc`, which gives up, and Lua with it (`not enough memory`), if the answer is no. */
+  /** Grows the memory for `malloc`. On false, the allocation fails and Lua raises `not enough memory`. */
   #grow(bytes: number): boolean {
     if (bytes > this.#bytesMax) return false;
     const { memory } = this.exports;
     try {
-      // Step by step, as memory that grows may have to be copied.
+      // Grow geometrically, because growing may copy the memory.
       const wanted = Math.min(this.#bytesMax, Math.max(bytes, this.bytes.length * 1.25));
       memory.grow(Math.ceil((wanted - this.bytes.length) / pageBytes));
     } catch {
@@ -164,17 +164,20 @@ export class LuaMachine {
     return true;
   }
 
-  /** Looks at the clock. @throws LuaTimeout */
+  /**
+   * Refills the fuel counter and checks the time limit.
+   * @throws LuaTimeout
+   */
   tick(): void {
     this.exports.fuel.value = fuelOfTick;
     if (performance.now() < this.#deadline && this.#busySince !== 0) return;
-    // On a machine with much else to do time goes by while nothing runs here.
+    // The limit is on CPU time, because wall time also passes while a busy host deschedules this thread.
     const busy = busyMilliseconds();
     if (this.#busySince === 0) this.#busySince = busy;
     if (busy >= this.#busySince + this.#time) throw new LuaTimeout('the time of a script is up');
   }
 
-  /** Says that so much was done outside of WebAssembly: values or bytes that one of our functions went through. */
+  /** Accounts for work done outside WebAssembly, such as the values that a host function processed. */
   spend(steps: number): void {
     this.#spent += steps;
     if (this.#spent < stepsOfTick) return;
@@ -182,12 +185,15 @@ export class LuaMachine {
     this.tick();
   }
 
-  /** The same of so many bytes that are copied or read outside. */
+  /** Accounts for bytes copied or read outside WebAssembly. */
   spendBytes(count: number): void {
     if (count > bytesOfStep) this.spend(count / bytesOfStep);
   }
 
-  /** Runs something that must be done in so many milliseconds of processor time. @throws LuaTimeout */
+  /**
+   * Calls `run` with a limit on its CPU time.
+   * @throws LuaTimeout
+   */
   within<T>(milliseconds: number, run: () => T): T {
     this.#deadline = performance.now() + milliseconds;
     this.#time = milliseconds;
@@ -200,7 +206,10 @@ export class LuaMachine {
     }
   }
 
-  /** Makes a function of ours one that Lua can call. @returns what C takes for a pointer to it */
+  /**
+   * Adds a host function to the function table so that Lua can call it.
+   * @returns its C function pointer
+   */
   pointerTo(call: (state: number) => number): number {
     const { __indirect_function_table: table } = this.exports;
     const at = table.grow(1);
@@ -208,12 +217,12 @@ export class LuaMachine {
     return at;
   }
 
-  /** Notes the state of the memory, for `restore`. */
+  /** Saves the contents of the memory for `restore`. */
   keep(): void {
     const { exports, bytes } = this;
     const stackEnd = exports.emscripten_stack_get_end();
     const heap = exports.emscripten_stack_get_base();
-    // Behind the last page that holds something nothing was ever used.
+    // Trailing zero pages were never used, so they are not saved.
     let end = bytes.length;
     const nothing = new Uint8Array(pageBytes);
     while (end - pageBytes > heap && Buffer.compare(bytes.subarray(end - pageBytes, end), nothing) === 0) {
@@ -226,7 +235,10 @@ export class LuaMachine {
     this.#bytesKept = bytes.length;
   }
 
-  /** Sets the memory back. False if it has grown, and is better given up as a whole. */
+  /**
+   * Resets the memory to the snapshot. Returns false if it has grown since; the caller should then discard
+   * the machine.
+   */
   restore(): boolean {
     const { exports, bytes } = this;
     if (bytes.length > this.#bytesKept) return false;
@@ -236,7 +248,7 @@ export class LuaMachine {
     return true;
   }
 
-  /** It holds more memory than it began with. */
+  /** True if the memory has grown since the snapshot. */
   get hasGrown(): boolean {
     return this.bytes.length > this.#bytesKept;
   }

@@ -1,12 +1,10 @@
-/**
- * The library `cmsgpack` of scripts: values as MessagePack (https://msgpack.org), which is shorter than JSON.
- */
+/** The `cmsgpack` library of scripts: MessagePack encoding and decoding (https://msgpack.org). */
 
 import { ByteWriter } from '../../base/bytes.ts';
 import { BOOLEAN, NUMBER, STRING, TABLE } from './exports.ts';
 import { LuaArgumentError, LuaError, type LuaFunction, type LuaState } from './state.ts';
 
-/** Tables deeper in each other than this are written as nil. */
+/** Tables nested more deeply are encoded as nil. */
 const depthMax = 16;
 
 const about: Readonly<Record<string, string>> = {
@@ -16,7 +14,10 @@ const about: Readonly<Record<string, string>> = {
   _DESCRIPTION: 'MessagePack C implementation for Lua',
 };
 
-/** Writes the head of something that has a length. @param short the code up to `shortMax`, and those of 8, 16 and 32 bits */
+/**
+ * Writes the header of a string, array or map.
+ * @param codes the type code for counts up to `shortMax`, then those for 8, 16 and 32-bit counts
+ */
 function writeHead(
   out: ByteWriter,
   count: number,
@@ -80,7 +81,7 @@ class Packer {
     this.#L = L;
   }
 
-  /** Writes the value on top of the stack, and takes it off. */
+  /** Encodes and pops the value on top of the stack. */
   write(depth: number): void {
     const { api, machine } = this.#lua;
     const L = this.#L;
@@ -120,7 +121,10 @@ class Packer {
     }
   }
 
-  /** How many pairs the table on top has, and whether its keys are 1 to that number. */
+  /**
+   * Returns the number of entries in the table on top of the stack, and whether its keys are 1 to that
+   * number.
+   */
   #look(): [number, boolean] {
     const { api, machine } = this.#lua;
     const L = this.#L;
@@ -159,7 +163,7 @@ class Unpacker {
     return this.at >= this.#bytes.length;
   }
 
-  /** Passes over `count` bytes. @returns where they are */
+  /** Consumes `count` bytes and returns their offset. */
   #take(count: number): number {
     const { at } = this;
     if (at + count > this.#bytes.length) throw new LuaError('Missing bytes in input.');
@@ -173,7 +177,7 @@ class Unpacker {
     return bytes === 2 ? this.#view.getUint16(at) : this.#view.getUint32(at);
   }
 
-  /** Reads one value and pushes it. */
+  /** Decodes one value and pushes it. */
   push(): void {
     const { api, machine } = this.#lua;
     const L = this.#L;
@@ -261,8 +265,9 @@ function pack(lua: LuaState, L: number): number {
 }
 
 /**
- * @param limit how many values at most; 0: all there are
- * @param isPart answers first where the next value begins, or -1
+ * Implements `unpack`, `unpack_one` and `unpack_limit`.
+ * @param limit maximum number of values; 0 for all
+ * @param returnsOffset first return the offset of the next value, or -1 at the end
  */
 function unpack(lua: LuaState, L: number, limit: number, offset: number, isPart: boolean): number {
   const { api } = lua;
@@ -289,7 +294,7 @@ function unpack(lua: LuaState, L: number, limit: number, offset: number, isPart:
   return api.lua_gettop(L) - before;
 }
 
-/** Pushes the table of the library. */
+/** Pushes the library table. */
 export function pushMsgpack(lua: LuaState): void {
   const { api, main: L } = lua;
   const offsetAt = (state: number, argument: number): number =>

@@ -1,6 +1,6 @@
 /**
- * `math.random` as Redis has it: the generator of `drand48`, which gives the same numbers on every machine, and begins
- * anew with each script.
+ * `math.random` as in Redis: the `drand48` generator, which is the same on every platform. It is reseeded for
+ * each script.
  */
 
 import { LuaArgumentError, LuaError, type LuaFunction, type LuaState } from './state.ts';
@@ -8,12 +8,12 @@ import { LuaArgumentError, LuaError, type LuaFunction, type LuaState } from './s
 const multiplier = 0x5deece66dn;
 const addend = 0xbn;
 const mask = (1n << 48n) - 1n;
-/** The greatest number of 31 bits. */
+/** The largest 31-bit integer. */
 const numberMax = 0x7fffffff;
 
 export class Random48 {
   #seed = 0;
-  /** Left out until the first number is wanted: most scripts want none. */
+  /** Initialized lazily, because most scripts use no random numbers. */
   #state: bigint | undefined = undefined;
 
   seed(seed: number): void {
@@ -21,7 +21,7 @@ export class Random48 {
     this.#state = undefined;
   }
 
-  /** The next number of 31 bits. */
+  /** Returns the next 31-bit integer. */
   next(): number {
     const state = this.#state ?? (BigInt(this.#seed >>> 0) << 16n) + 0x330en;
     this.#state = (state * multiplier + addend) & mask;

@@ -1,5 +1,6 @@
 /**
- * The table `redis` of a script, which Valkey calls `server`: its way to commands, and what Redis puts beside them.
+ * The `redis` table of scripts (`server` in Valkey): `redis.call`, and the other helpers and constants that
+ * Redis defines.
  *
  * https://redis.io/docs/latest/develop/interact/programmability/lua-api/
  */
@@ -14,7 +15,7 @@ import { NUMBER, STRING } from './exports.ts';
 import type { LuaFunction, LuaState } from './state.ts';
 import { type LuaValues, ofC } from './values.ts';
 
-/** Levels of `redis.log`, from 0 on. */
+/** Log levels, indexed by the level argument of `redis.log`. */
 const levels = ['debug', 'debug', 'info', 'warn'] as const;
 
 const constants: Readonly<Record<string, number>> = {
@@ -35,7 +36,7 @@ const notLoading = 'redis.register_function can only be called on FUNCTION LOAD 
 const noArguments = 'Please specify at least one argument for this redis lib call';
 
 export function sha1Of(bytes: Uint8Array): string {
-  // In one call where Node.js has it: 20.12 and later.
+  // `crypto.hash` is a one-shot API, available since Node.js 20.12.
   return crypto.hash?.('sha1', bytes) ?? crypto.createHash('sha1').update(bytes).digest('hex');
 }
 
@@ -43,7 +44,7 @@ export class LuaRedis {
   readonly #lua: LuaState;
   readonly #values: LuaValues;
   readonly #log: Log;
-  /** Carries out the commands of the script that runs. */
+  /** Executes the commands of the running script. */
   host: ScriptHost<RespValue> | undefined = undefined;
 
   constructor(lua: LuaState, values: LuaValues, log: Log) {
@@ -52,7 +53,10 @@ export class LuaRedis {
     this.#log = log;
   }
 
-  /** Pushes the table. @param version of Redis that commands follow */
+  /**
+   * Pushes the `redis` table.
+   * @param version the Redis version to report
+   */
   push(version: string): void {
     const { api, main } = this.#lua;
     api.lua_createtable(main, 0, 32);
@@ -73,10 +77,13 @@ export class LuaRedis {
     this.#setConstants(version, Object.entries(constants));
   }
 
-  /** The same for a library that is loaded. @param register `redis.register_function` */
+  /**
+   * Pushes the reduced `redis` table that a function library sees while it loads.
+   * @param register implements `redis.register_function`
+   */
   pushLoading(version: string, register: LuaFunction): void {
     this.#lua.pushTable({
-      // A function may have kept it.
+      // A function may have captured it and call it after loading.
       register_function: (L) => (this.host === undefined ? register(L) : this.#refuse(L, notLoading)),
       log: (L) => this.#logLine(L),
     });
@@ -86,7 +93,7 @@ export class LuaRedis {
     );
   }
 
-  /** Puts numbers, and the version, into the table on top of the stack. */
+  /** Sets numeric constants and the version fields in the table on top of the stack. */
   #setConstants(version: string, numbers: readonly [string, number][]): void {
     const { api, main } = this.#lua;
     // Valkey began as Redis 7.2.4, so one version stands for both.
@@ -108,7 +115,7 @@ export class LuaRedis {
     return 1;
   }
 
-  /** The arguments of a command, or undefined where one is neither a string nor a number. */
+  /** Returns the arguments of a command, or undefined if one is neither a string nor a number. */
   #arguments(L: number): Uint8Array[] | undefined {
     const { api } = this.#lua;
     const count = api.lua_gettop(L);
@@ -121,26 +128,33 @@ export class LuaRedis {
         args[at - 1] = bytesOf(formatDouble(api.lua_tonumber(L, at) + 0));
       } else return undefined;
     }
-    // Off the stack, which has room for no more than 8000 values, so that the reply has some.
+    // Clear the stack, which is limited to 8000 values, to leave room for the reply.
     api.lua_settop(L, 0);
     return args;
   }
 
-  /** @param raises an error of the command ends the script, unless that catches it; else it is returned */
+  /**
+   * Implements `redis.call` and `redis.pcall`.
+   * @param raises true to raise an error reply as a Lua error, false to return it
+   */
   #call(L: number, raises: boolean): number {
     const args = this.#arguments(L);
     if (args === undefined || args.length === 0) {
       return this.#fail(L, `ERR ${args === undefined ? notArguments : noArguments}`, raises);
     }
     const reply = this.host!.call(args);
-    // Some commands take long: every few of them somebody looks at the clock.
+    // Commands can be slow, so check the time limit every few commands.
     this.#lua.machine.spend(stepsOfCommand);
     if (reply instanceof ErrorReply) return this.#fail(L, reply.line, raises, true);
     this.#values.push(L, reply);
     return 1;
   }
 
-  /** @param isCounted the command has counted the error, which Redis notes in a field of its own */
+  /**
+   * Raises or returns an error table.
+   * @param isCounted true if the command already counted the error in the statistics; Redis marks this with a
+   *   field
+   */
   #fail(L: number, line: ByteString, raises: boolean, isCounted = false): number {
     this.#pushLine(L, 'err', line);
     if (isCounted) {
@@ -150,7 +164,7 @@ export class LuaRedis {
     return raises ? this.#lua.api.lua_error(L) : 1;
   }
 
-  /** Ends a call that makes no sense. */
+  /** Raises an `ERR` error for an invalid call. */
   #refuse(L: number, message: string): number {
     return this.#fail(L, `ERR ${message}`, true);
   }
@@ -163,7 +177,7 @@ export class LuaRedis {
     api.lua_setfield(L, -2, this.#lua.name(field));
   }
 
-  /** The one argument of a function, or undefined if there is not one string. */
+  /** Returns the argument, or undefined unless there is exactly one and it is a string. */
   #line(L: number): ByteString | undefined {
     const { api } = this.#lua;
     const isLine = api.lua_gettop(L) === 1 && api.lua_type(L, 1) === STRING;
@@ -226,7 +240,7 @@ export class LuaRedis {
   }
 }
 
-/** `7.2.4` as 0x070204. */
+/** Encodes a version as a number: `7.2.4` becomes 0x070204. */
 function numberOf(version: string): number {
   const [major = 0, minor = 0, patch = 0] = version.split('.').map(Number);
   return major * 65_536 + minor * 256 + patch;

@@ -1,9 +1,10 @@
 /**
- * Sandbox: the global variables that scripts see, and that none of them can change.
+ * The sandbox: the read-only global environment of scripts.
  *
- * All scripts share a Lua state, so what one leaves behind would change what the next one does. In Redis tables can be marked
- * as read-only, which is a change of Lua itself. Here a script sees *fronts*: empty tables whose metatable reads from the
- * table behind, and refuses to write. The few functions that pass by metatables (`rawset`, `next`, `table.insert`) know fronts.
+ * All scripts share one Lua state, so a change to a global would leak into later scripts. Redis patches Lua
+ * to support read-only tables. Here, scripts see proxies instead: empty tables whose metatable reads from a
+ * target table and rejects writes. The few functions that bypass metatables (`rawset`, `next`, `table.insert`
+ * and others) are wrapped to recognize proxies.
  */
 
 import { FUNCTION, GLOBALS, LIGHT_USERDATA, STRING, TABLE, UPVALUE } from './exports.ts';
@@ -11,43 +12,46 @@ import { formatLong, parseLong, placeLong } from './format.ts';
 import { Random48, randomFunctions } from './random.ts';
 import { LuaError, type LuaFunction, type LuaState } from './state.ts';
 
-/** Compiled code begins with it, and could do anything: a space before it makes it source code, which it is not. */
+/**
+ * The first byte of Lua bytecode, which could escape the sandbox. Prepending a space makes Lua parse it as
+ * source, which fails.
+ */
 const compiledMark = 0x1b;
-/** Valkey's name for the table `redis`. */
+/** Valkey's name for the `redis` table. */
 const redisAlias = 'server';
 const readOnly = 'Attempt to modify a readonly table';
-/** What Redis takes out, as it reaches the host or other scripts. */
+/** Globals that Redis removes because they give access to the host or to other scripts. */
 const removed = ['print', 'dofile', 'loadfile', 'setfenv', 'getfenv', 'newproxy', 'require', 'module'];
-/** Functions that write to a table without asking its metatable, and those that read so. */
+/** Functions that write to a table, and functions that read one, without consulting its metatable. */
 const writers = ['rawset', 'setmetatable', 'table.insert', 'table.remove', 'table.sort', 'table.setn'];
 const readers = ['rawget', 'next', 'table.foreach', 'table.maxn'];
-/** Functions that take places in a string, from that argument on. */
+/** Functions that take string positions, with the index of the first such argument. */
 const placers = { 'string.sub': 2, 'string.byte': 2, 'string.find': 3, 'string.match': 3 };
 
-/** Of `lua_gc`: begin to collect; how much memory is used, KiB. */
+/** Options of `lua_gc`: restart the collector, and return the memory in use in KiB. */
 const gcRestart = 1;
 const gcCount = 3;
-/** Begin to collect, again after how much growth, and how fast, per cent. */
+/** The collector's default settings: running, with a pause and a step multiplier of 200%. */
 const gcUsual = [
   [gcRestart, 0],
   [6, 200],
   [7, 200],
 ] as const;
-/** More than small scripts leave behind. */
+/** A heap size above what small scripts leave behind. */
 const garbageKiB = 4096;
 
 export class LuaSandbox {
   readonly #lua: LuaState;
-  /** By the place of a front: the table behind. */
+  /** Registry reference to the target of each proxy, keyed by the proxy's address. */
   readonly #behind: Map<number, number> = new Map();
-  /** The true table of global variables. */
+  /** Registry reference to the real globals table. */
   #globals = 0;
-  /** What a library sees instead while it is loaded, and the metatable of what both stand behind. */
+  /** Registry references to the globals of a loading library, and to the metatable of the globals proxy. */
   #loading = 0;
   #metatableOfFront = 0;
-  /** A script has called `collectgarbage`. */
+  /** True if a script has called `collectgarbage`. */
   #isCollectorSet = false;
-  /** To be seeded before each script. */
+  /** Must be seeded before each script. */
   readonly random: Random48 = new Random48();
 
   constructor(lua: LuaState) {
@@ -55,8 +59,8 @@ export class LuaSandbox {
   }
 
   /**
-   * Builds the globals of a new state.
-   * @param libraries each pushes the table of one library
+   * Builds the global environment of a new state.
+   * @param libraries functions that each push the table of one library
    */
   build(libraries: Readonly<Record<string, () => void>>): void {
     const { api, main: L } = this.#lua;
@@ -96,8 +100,8 @@ export class LuaSandbox {
   }
 
   /**
-   * Lets Lua collect as usual, whatever the script before has set; and at once, where that left much behind. To begin with each script
-   * would cost small ones more than all else.
+   * Restores the collector's defaults if the previous script changed them, and restarts collection if the
+   * heap is large. Restarting it for every script would dominate the cost of small ones.
    */
   resetCollector(): void {
     const { api, main } = this.#lua;
@@ -106,7 +110,7 @@ export class LuaSandbox {
     this.#isCollectorSet = false;
   }
 
-  /** Takes the value on top of the stack as a global variable. */
+  /** Pops the top of the stack into a global variable. */
   set(L: number, name: string): void {
     const { api } = this.#lua;
     this.#lua.pushReference(L, this.#globals);
@@ -115,7 +119,7 @@ export class LuaSandbox {
     this.#lua.pop(L);
   }
 
-  /** Builds what a library sees while it is loaded: the table that `push` pushes, as `redis` and `server`, and nothing else. */
+  /** Builds the globals of a loading library: only the table that `push` pushes, as `redis` and `server`. */
   buildLoading(push: () => void): void {
     const { api, main: L } = this.#lua;
     api.lua_createtable(L, 0, 1);
@@ -129,7 +133,7 @@ export class LuaSandbox {
     this.#loading = this.#lua.reference(L);
   }
 
-  /** From now on code sees the globals of a library that is loaded, or (false) those of scripts. */
+  /** Switches the globals proxy to the globals of a loading library, or back to those of scripts. */
   setLoading(isLoading: boolean): void {
     const { api, main: L } = this.#lua;
     this.#lua.pushReference(L, this.#metatableOfFront);
@@ -146,7 +150,10 @@ export class LuaSandbox {
     this.#lua.api.lua_setfield(this.#lua.main, GLOBALS, this.#lua.name(name));
   }
 
-  /** Puts a function of ours before one of Lua's, which it may call on the same arguments: errors are as without it. */
+  /**
+   * Replaces a built-in function with a wrapper. The wrapper calls the original in the same stack frame, so
+   * error messages are unchanged.
+   */
   #wrap(path: string, wrapper: (original: LuaFunction) => LuaFunction): void {
     const { api, main: L, machine } = this.#lua;
     const [name = '', table] = path.split('.').reverse();
@@ -189,19 +196,19 @@ export class LuaSandbox {
     return 1;
   }
 
-  /** As in Redis, an error table that `pcall` caught is given as its text. */
+  /** As in Redis, `pcall` returns a caught error table as its message string. */
   #protectedCall(L: number, original: LuaFunction): number {
     const { api } = this.#lua;
     const count = original(L);
     if (count !== 2 || api.lua_toboolean(L, -2) !== 0 || api.lua_type(L, -1) !== TABLE) return count;
     api.lua_getfield(L, -1, this.#lua.name('err'));
-    // Of any other table what has no text comes with it.
+    // If `err` is not a string, it is returned as an extra result after the table.
     if (api.lua_isstring(L, -1) === 0) return count + 1;
     api.lua_replace(L, -2);
     return count;
   }
 
-  /** Compiles source code alone. */
+  /** Wraps `loadstring` to reject bytecode. */
   #loadString(L: number, original: LuaFunction): number {
     const { api } = this.#lua;
     if (api.lua_isstring(L, 1) === 0 || this.#lua.viewAt(L, 1)[0] !== compiledMark) return original(L);
@@ -214,7 +221,7 @@ export class LuaSandbox {
     return original(L);
   }
 
-  /** As `loadstring`, of the pieces that a function gives: they go through `reader`. */
+  /** Wraps `load` to reject bytecode, by passing its chunks through `reader`. */
   #load(L: number, original: LuaFunction, reader: number): number {
     const { api } = this.#lua;
     if (api.lua_type(L, 1) !== FUNCTION) return original(L);
@@ -225,7 +232,10 @@ export class LuaSandbox {
     return original(L);
   }
 
-  /** Gives the next piece of a source. It was made with the function that has them, and whether none was given yet. */
+  /**
+   * Returns the next chunk for `load`. Its upvalues are the script's reader function, and whether this is the
+   * first chunk.
+   */
   #nextPiece(L: number): number {
     const { api } = this.#lua;
     api.lua_pushvalue(L, UPVALUE);
@@ -237,7 +247,9 @@ export class LuaSandbox {
     return 1;
   }
 
-  /** `pairs` of a front gives `next`, which knows fronts; of any other table Lua's own, which is quicker. */
+  /**
+   * Wraps `pairs` to return the proxy-aware `next` for a proxy, and Lua's faster original for other tables.
+   */
   #wrapPairs(): void {
     const { api, main: L } = this.#lua;
     this.#getGlobal('next');
@@ -245,7 +257,7 @@ export class LuaSandbox {
     this.#getGlobal('pairs');
     const original = api.lua_tocfunction(L, -1);
     const pairs = this.#lua.machine.exports.__indirect_function_table.get(original);
-    // Lua's own `next`, which `pairs` keeps.
+    // The original `next`, which `pairs` needs as its upvalue.
     api.lua_getupvalue(L, -1, 1);
     this.#lua.pushFunction(
       L,
@@ -262,7 +274,7 @@ export class LuaSandbox {
     api.lua_settop(L, 0);
   }
 
-  /** Replaces the table on top of the stack by a front. */
+  /** Replaces the table on top of the stack with a read-only proxy for it. */
   #pushFront(): void {
     const { api, main: L } = this.#lua;
     api.lua_createtable(L, 0, 0);
@@ -285,7 +297,7 @@ export class LuaSandbox {
     this.#setGlobal(name);
   }
 
-  /** `('x'):rep(3)` looks into the metatable of strings, which all scripts share too. */
+  /** Protects the shared string metatable, which method calls such as `('x'):rep(3)` use. */
   #frontOfStrings(): void {
     const { api, main: L } = this.#lua;
     this.#lua.pushText(L, '');
@@ -298,7 +310,7 @@ export class LuaSandbox {
     api.lua_settop(L, 0);
   }
 
-  /** `tostring(cjson.null)`, which some scripts look for. */
+  /** Makes `tostring(cjson.null)` return what it does in Redis, because some scripts compare it. */
   #nameNull(): void {
     const { api, main: L } = this.#lua;
     api.lua_pushlightuserdata(L, 0);
@@ -312,7 +324,7 @@ export class LuaSandbox {
     api.lua_settop(L, 0);
   }
 
-  /** Who reads from the table on top of the stack what is not there gets an error. */
+  /** Makes reading a missing field of the table on top of the stack an error. */
   #refuseMissing(): void {
     const { api, main: L } = this.#lua;
     api.lua_createtable(L, 0, 1);
@@ -335,7 +347,7 @@ export class LuaSandbox {
     this.#metatableOfFront = this.#lua.reference(L);
     api.lua_pushvalue(L, -1);
     this.set(L, '_G');
-    // What is compiled from now on has the front for its globals.
+    // Code compiled from now on has the proxy as its globals.
     api.lua_replace(L, GLOBALS);
     api.lua_settop(L, 0);
   }

@@ -1,9 +1,9 @@
 /**
- * Runs scripts in Lua: the real side of the port `src/ports/scripts.ts`.
+ * The Lua implementation of the script engine port (`src/ports/scripts.ts`).
  *
- * One Lua state serves all scripts of a node, one after the other. It keeps what it compiled. A script that is ended from
- * outside (its time is up, there is no memory, a command needs data that is not there yet) leaves the state in the middle of
- * something, so it is set back to how it began.
+ * One Lua state runs all scripts of a node sequentially, and caches their compiled form. An interrupted
+ * script (time limit, out of memory, or a command that needs data that is not loaded yet) leaves the state
+ * inconsistent, so the state is then restored from its initial snapshot.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -23,17 +23,17 @@ import { LuaError, LuaState } from './state.ts';
 import { structFunctions } from './struct.ts';
 import { errorOfLine, LuaValues } from './values.ts';
 
-/** So many compiled scripts are kept. */
+/** Maximum number of cached compiled scripts. */
 const compiledMax = 1000;
-/** Error that there is no memory, as `lua_pcall` answers it. */
+/** `LUA_ERRMEM`, the out-of-memory status of `lua_pcall`. */
 const errorOfMemory = 4;
-/** Where `lua_Debug` has what is asked for: kind of function, source, line. */
+/** Offsets of `what`, `source` and `currentline` in `lua_Debug`, and its size. */
 const debugWhat = 12;
 const debugSource = 16;
 const debugLine = 20;
 const debugBytes = 100;
 
-/** What is made anew when memory had to grow and the state is set back. */
+/** A Lua state with its libraries. It is rebuilt if it must be restored after its memory has grown. */
 interface Room {
   readonly lua: LuaState;
   readonly values: LuaValues;
@@ -41,9 +41,12 @@ interface Room {
   readonly json: LuaJson;
   readonly sandbox: LuaSandbox;
   readonly library: LuaLibrary;
-  /** References to functions, by SHA-1 of their source; those of libraries with their name behind it. */
+  /**
+   * Registry references to compiled functions, keyed by the SHA-1 of the source, followed by the name for a
+   * library function.
+   */
   readonly compiled: Map<string, number>;
-  /** Our error handler, and what it writes to. */
+  /** Registry reference to the error handler, and the `lua_Debug` buffer that it uses. */
   readonly handler: number;
   readonly debug: number;
 }
@@ -53,19 +56,19 @@ export class LuaScripts implements ScriptEngine<RespValue> {
   readonly #version: string;
   readonly #log: Log;
   #room: Room | undefined;
-  /** The last one: clients that use EVAL send the same source again and again. */
+  /** The last script hashed. Clients that use EVAL send the same source repeatedly. */
   #hashed: Script | undefined;
-  /** Where the error happened that ended the script: `on @user_script:3.` */
+  /** The source location of the last uncaught error, such as `, on @user_script:3.` */
   #place = '';
 
-  /** @param version of Redis that scripts are told */
+  /** @param version the Redis version reported to scripts */
   constructor(limits: ScriptLimits, version: string, log: Log) {
     this.#limits = limits;
     this.#version = version;
     this.#log = log;
   }
 
-  /** Does what takes long the first time (some 50 ms), so that no client waits for it. */
+  /** Creates the Lua state ahead of time (about 50 ms), so that the first script does not wait for it. */
   prepare(): void {
     this.#room ??= this.#makeRoom();
   }
@@ -109,7 +112,7 @@ export class LuaScripts implements ScriptEngine<RespValue> {
     return this.#guarded((room) => this.#run(room, script, keys, args, seed, host, name));
   }
 
-  /** Does something with the state, which is set back if that is ended from outside. */
+  /** Runs `use` under the time limit, and restores the state if it is interrupted. */
   #guarded<T>(use: (room: Room) => T): T {
     this.#room ??= this.#makeRoom();
     const room = this.#room;
@@ -130,7 +133,7 @@ export class LuaScripts implements ScriptEngine<RespValue> {
       const message = `Script killed: it ran longer than ${timeMs} ms, and a node serves nobody else meanwhile; nothing was written`;
       return new CodedError('invalid', 'fail', message);
     }
-    // Lua gave up, or went deeper than the stack of the machine goes.
+    // A Lua panic or a WebAssembly stack overflow is reported as out of memory.
     if (!(error instanceof LuaPanic) && !(error instanceof RangeError)) return error;
     const message = `Script killed: not enough memory, scripts may use ${memoryBytes} bytes; nothing was written`;
     return new CodedError('invalid', 'fail', message);
@@ -166,11 +169,14 @@ export class LuaScripts implements ScriptEngine<RespValue> {
     return { lua, values, redis, json, sandbox, library, compiled: new Map(), handler, debug };
   }
 
-  /** Called where an error happened, before the stack is unwound. Leaves the error as it is. */
+  /**
+   * The error handler: records the error's source location before the stack unwinds, and leaves the error
+   * unchanged.
+   */
   #noteError(lua: LuaState, debug: number, L: number): number {
     const { api, machine } = lua;
     this.#place = '';
-    // A function of C that failed was called by the script one level above.
+    // If a C function failed, report its caller one level up.
     for (const level of [1, 2]) {
       if (api.lua_getstack(L, level, debug) === 0) return 1;
       api.lua_getinfo(L, lua.name('Sl'), debug);
@@ -187,7 +193,7 @@ export class LuaScripts implements ScriptEngine<RespValue> {
     return errorOfLine(`ERR Error compiling ${what}: ${lua.textAt(lua.main, -1)}`);
   }
 
-  /** Runs a library, and keeps the functions that it registers. @returns why that cannot be */
+  /** Runs a library and caches the functions that it registers. Returns an error reply on failure. */
   #loadLibrary(room: Room, { sha, source }: Script): ErrorReply | undefined {
     const { lua, sandbox, library, compiled } = room;
     const { api, main: L } = lua;
@@ -250,7 +256,7 @@ export class LuaScripts implements ScriptEngine<RespValue> {
     }
   }
 
-  /** Pushes the function of a script. @returns why it cannot be compiled */
+  /** Pushes the compiled script. Returns an error reply if it does not compile. */
   #pushScript(room: Room, { sha, source }: Script): ErrorReply | undefined {
     const { lua, compiled } = room;
     const known = compiled.get(sha);
@@ -265,7 +271,7 @@ export class LuaScripts implements ScriptEngine<RespValue> {
     return undefined;
   }
 
-  /** The same of a function of a library. */
+  /** Pushes a library function, loading its library if needed. Returns an error reply on failure. */
   #pushFunction(room: Room, library: Script, name: string): ErrorReply | undefined {
     const { lua, compiled } = room;
     const place = `${library.sha} ${name}`;
@@ -292,7 +298,7 @@ export class LuaScripts implements ScriptEngine<RespValue> {
     }
   }
 
-  /** The reply for an error that the script did not catch: it is on top of the stack. */
+  /** Returns the reply for the uncaught error on top of the stack. */
   #errorOf({ lua }: Room, name: string): ErrorReply {
     const { api, main: L } = lua;
     let line: ByteString;

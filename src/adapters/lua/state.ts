@@ -1,9 +1,10 @@
 /**
- * A Lua state in a machine, with what functions written in TypeScript need: bytes in and out of it, and errors.
+ * A Lua state, with helpers for host functions written in TypeScript: passing bytes in and out, checking
+ * arguments and raising errors.
  *
- * Such a function gets the state it is called in (`L`: coroutines have their own) with its arguments on the stack from 1 on,
- * pushes its results and returns how many. It fails by throwing a `LuaError`, which becomes an error of Lua's own. Any other
- * exception ends the script.
+ * A host function receives the calling state `L` (each coroutine has its own), with its arguments on the
+ * stack from index 1. It pushes its results and returns their number. A thrown `LuaError` becomes a Lua
+ * error; any other exception terminates the script.
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
@@ -11,10 +12,13 @@ import { Slab } from '../../base/slab.ts';
 import { BOOLEAN, GLOBALS, type LuaExports, NUMBER, REGISTRY, STRING } from './exports.ts';
 import { LuaMachine, LuaPanic } from './machine.ts';
 
-/** An error that the script may catch. Not an `Error`: nobody looks at where it was thrown. */
+/**
+ * An error that the script can catch. It does not extend `Error`, because no JavaScript stack trace is
+ * needed.
+ */
 export class LuaError {
   readonly message: ByteString;
-  /** Lua puts before the message where in the script it happened. */
+  /** True to prefix the message with the position in the script. */
   readonly isPlaced: boolean;
 
   constructor(message: ByteString, isPlaced = true) {
@@ -23,7 +27,7 @@ export class LuaError {
   }
 }
 
-/** An argument that is not what it should be: Lua names the function and where it was called. */
+/** An invalid argument. Lua adds the function name and the call position to the message. */
 export class LuaArgumentError {
   readonly argument: number;
   readonly message: string;
@@ -48,9 +52,9 @@ const typeNames = [
   'thread',
 ];
 
-/** Strings up to this length, bytes, pass through a buffer that is always there. */
+/** Strings up to this length are passed through a preallocated buffer. */
 const bufferBytes = 65_536;
-/** Up to here a loop is quicker than the call to `set`. */
+/** Up to this length a loop is faster than `set`. */
 const loopBytesMax = 32;
 
 export class LuaState {
@@ -59,16 +63,16 @@ export class LuaState {
   /** The main state. */
   readonly main: number;
   readonly #buffer: number;
-  /** For strings that leave the machine: arguments of commands, and replies. */
+  /** Holds strings copied out of the machine: command arguments and replies. */
   readonly #slab: Slab = new Slab();
   readonly #lengthAt: number;
-  /** `string.format`. */
+  /** Registry reference to the original `string.format`. */
   readonly #format: number;
-  /** Names as C has them, by their text: they stay for as long as the machine is not restored. */
+  /** Interned C strings by their text. Those created after the snapshot are dropped by `restore`. */
   #names: Map<string, number> = new Map();
   #namesKept: Map<string, number> = new Map();
 
-  /** @param bytesMax memory that it may use */
+  /** @param bytesMax the memory limit */
   constructor(bytesMax: number) {
     this.machine = new LuaMachine(bytesMax);
     this.api = this.machine.exports;
@@ -84,7 +88,7 @@ export class LuaState {
     api.lua_settop(main, 0);
   }
 
-  /** See `LuaMachine.keep`. */
+  /** See `LuaMachine.snapshot`. */
   keep(): void {
     this.#namesKept = new Map(this.#names);
     this.machine.keep();
@@ -96,7 +100,7 @@ export class LuaState {
     return this.machine.restore();
   }
 
-  /** A pointer to a short text of ours, ended by a zero byte. */
+  /** Returns a pointer to an interned, NUL-terminated copy of a short string. */
   name(text: string): number {
     const known = this.#names.get(text);
     if (known !== undefined) return known;
@@ -114,7 +118,7 @@ export class LuaState {
     return pointer;
   }
 
-  /** Gives bytes to C for as long as `use` runs. */
+  /** Copies bytes into the machine's memory for the duration of `use`. */
   withBytes<T>(bytes: Uint8Array, use: (pointer: number) => T): T {
     const { length } = bytes;
     const isShort = length <= bufferBytes;
@@ -131,7 +135,7 @@ export class LuaState {
     this.withBytes(bytes, (pointer) => this.api.lua_pushlstring(L, pointer, bytes.length));
   }
 
-  /** Pushes a string of which each char is one byte. */
+  /** Pushes a byte string. */
   pushText(L: number, text: ByteString): void {
     const { length } = text;
     const isShort = length <= bufferBytes;
@@ -142,7 +146,9 @@ export class LuaState {
     if (!isShort) this.api.free(pointer);
   }
 
-  /** The bytes of a string or number, in the memory of the machine: good until Lua runs again. */
+  /**
+   * Returns the bytes of a string or number as a view of the machine's memory, valid until Lua runs again.
+   */
   viewAt(L: number, index: number): Uint8Array {
     const pointer = this.api.lua_tolstring(L, index, this.#lengthAt);
     const { bytes, view } = this.machine;
@@ -159,7 +165,7 @@ export class LuaState {
     return byteString(this.viewAt(L, index));
   }
 
-  /** A string that C ended by a zero byte. */
+  /** Reads a NUL-terminated C string. */
   cText(pointer: number): ByteString {
     const { bytes } = this.machine;
     return byteString(bytes, pointer, bytes.indexOf(0, pointer));
@@ -170,7 +176,7 @@ export class LuaState {
   }
 
   /**
-   * Makes a function of ours one that Lua can call, for as long as the machine lives: only while libraries are built.
+   * Registers a host function. The table entry is never freed, so call this only while building libraries.
    * @returns a pointer for `lua_pushcclosure`
    */
   pointerTo(run: LuaFunction): number {
@@ -183,7 +189,7 @@ export class LuaState {
     });
   }
 
-  /** Pushes such a function. The first `upvalues` on the stack go with it. */
+  /** Registers and pushes a host function. The top `upvalues` values of the stack become its upvalues. */
   pushFunction(L: number, run: LuaFunction, upvalues = 0): void {
     this.api.lua_pushcclosure(L, this.pointerTo(run), upvalues);
   }
@@ -200,20 +206,20 @@ export class LuaState {
     return api.lua_error(L);
   }
 
-  /** Makes one string of the two on top. */
+  /** Concatenates the two strings on top of the stack. */
   concat(L: number): void {
     const text = this.textAt(L, -2) + this.textAt(L, -1);
     this.pop(L, 2);
     this.pushText(L, text);
   }
 
-  /** Pushes a table of functions. */
+  /** Pushes a table of host functions. */
   pushTable(functions: Readonly<Record<string, LuaFunction>>): void {
     this.api.lua_createtable(this.main, 0, 16);
     this.setFunctions(this.main, functions);
   }
 
-  /** Puts functions into the table on top of the stack. */
+  /** Sets host functions as fields of the table on top of the stack. */
   setFunctions(L: number, functions: Readonly<Record<string, LuaFunction>>): void {
     for (const [name, run] of Object.entries(functions)) {
       this.pushFunction(L, run);
@@ -221,7 +227,10 @@ export class LuaState {
     }
   }
 
-  /** A number as `printf` of C writes it with `%.<precision>g`: it is asked, so that every digit is the same. */
+  /**
+   * Formats a number as `%.<precision>g`. It calls the C library's `printf`, so that the digits match
+   * exactly.
+   */
   formatNumber(L: number, value: number, precision: number): ByteString {
     if (Number.isSafeInteger(value) && Math.abs(value) < 1e14 && !Object.is(value, -0)) return String(value);
     const { api } = this;
@@ -234,14 +243,15 @@ export class LuaState {
     return text;
   }
 
-  /** Room on the stack, or an error of Lua. */
+  /** Ensures `count` free stack slots, or raises a Lua error. */
   reserve(L: number, count: number): void {
     if (this.api.lua_checkstack(L, count) === 0) throw new LuaError('stack overflow');
   }
 
-  /** Compiles source code and pushes the function, or the message. @returns whether it is a function */
+  /** Compiles source code, and pushes the function or the error message. Returns true on success. */
   load(L: number, source: Uint8Array, name: ByteString): boolean {
-    // Code that was compiled before begins with ESC, and could do anything: a space makes it source code, which it is not.
+    // Bytecode starts with ESC and could escape the sandbox. Prepending a space makes Lua parse it as source,
+    // which fails.
     const text = source[0] === 0x1b ? bytesOf(` ${byteString(source)}`) : source;
     const pointer = this.#allocate(name.length + 1);
     const { bytes } = this.machine;
@@ -252,7 +262,7 @@ export class LuaState {
     return status === 0;
   }
 
-  // Arguments, checked as the functions of Lua's own library check theirs.
+  // Argument checks, equivalent to Lua's `luaL_check*` functions.
 
   checkBytes(L: number, argument: number): Uint8Array {
     const type = this.api.lua_type(L, argument);
@@ -266,12 +276,12 @@ export class LuaState {
     return value;
   }
 
-  /** A whole number as C takes it for an `int`: of greater ones the lower 32 bits. */
+  /** Returns an argument as a C `int`, keeping the low 32 bits of larger values. */
   checkInteger(L: number, argument: number): number {
     return this.checkNumber(L, argument) | 0;
   }
 
-  /** The same for 64 bits; what does not fit is the least there is. */
+  /** Returns an argument as a 64-bit integer. An out-of-range value becomes the minimum. */
   checkLong(L: number, argument: number): number {
     const value = Math.trunc(this.checkNumber(L, argument));
     return Math.abs(value) < 2 ** 63 ? value : -(2 ** 63);
@@ -281,7 +291,7 @@ export class LuaState {
     return new LuaArgumentError(argument, `${wanted} expected, got ${this.typeName(L, argument)}`);
   }
 
-  /** A value for a person to read. */
+  /** Returns a human-readable form of a value. */
   describe(L: number, index: number): ByteString {
     const type = this.api.lua_type(L, index);
     if (type === STRING || type === NUMBER) return this.textAt(L, index);
@@ -292,7 +302,7 @@ export class LuaState {
     return typeNames[this.api.lua_type(L, index)] ?? 'no value';
   }
 
-  /** Keeps the value on top of the stack, and takes it off. */
+  /** Pops the top of the stack into the registry and returns its reference. */
   reference(L: number): number {
     return this.api.luaL_ref(L, REGISTRY);
   }

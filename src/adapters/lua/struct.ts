@@ -1,17 +1,17 @@
 /**
- * The library `struct` of scripts: numbers and strings laid out as C has them
+ * The `struct` library of scripts: packs and unpacks C binary layouts
  * (http://www.inf.puc-rio.br/~roberto/struct/).
  *
- * A format is a row of letters: `b h i l T` whole numbers (capitals without a sign, `i3` of three bytes), `f d` floating point,
- * `s` a string up to its zero byte, `c5` five bytes, `x` a byte of nothing; `<` and `>` say the order of bytes, `!4` the
- * alignment.
+ * A format is a sequence of options: `b h i l T` integers (upper case is unsigned, `i3` has three bytes),
+ * `f d` floating point, `s` a NUL-terminated string, `c5` five bytes, `x` a padding byte. `<` and `>` set the
+ * byte order, and `!4` the alignment.
  */
 
 import { ByteWriter, byteString } from '../../base/bytes.ts';
 import { LuaArgumentError, LuaError, type LuaFunction, type LuaState } from './state.ts';
 import { ofC } from './values.ts';
 
-/** Whole numbers may have so many bytes. */
+/** Maximum size of an integer field. */
 const integerBytesMax = 32;
 const sizes: ReadonlyMap<string, number> = new Map([
   ...[...'Bbx'].map((letter): [string, number] => [letter, 1]),
@@ -22,16 +22,16 @@ const sizes: ReadonlyMap<string, number> = new Map([
 const isInteger = /[bBhHlLTiI]/;
 const isWordLetter = /[a-z\d]/i;
 
-/** One letter of a format. */
+/** One option of a format. */
 interface Field {
   readonly letter: string;
   readonly size: number;
-  /** Bytes of nothing before it. */
+  /** Alignment padding before the field, in bytes. */
   readonly padding: number;
   readonly isLittle: boolean;
 }
 
-/** Reads a format, letter by letter: what comes next depends on how far the data has come. */
+/** Parses a format incrementally, because the padding of a field depends on the current data offset. */
 class Format {
   readonly #text: string;
   #at = 0;
@@ -42,7 +42,10 @@ class Format {
     this.#text = ofC(text);
   }
 
-  /** @param offset how many bytes there are before it */
+  /**
+   * Returns the next field, or undefined at the end.
+   * @param offset the current offset in the data
+   */
   next(offset: number): Field | undefined {
     if (this.#at >= this.#text.length) return undefined;
     const letter = this.#text[this.#at++]!;
@@ -86,9 +89,9 @@ function refuseOption(letter: string): never {
   throw new LuaArgumentError(1, `invalid format option '${letter}'`);
 }
 
-/** Writes a whole number; beyond 64 bits its sign is lost, as it is in C. */
+/** Writes an integer. As in C, it is not sign-extended beyond 64 bits. */
 function writeInteger(out: ByteWriter, value: number, { size, isLittle }: Field): void {
-  // What does not fit becomes what processors make of it.
+  // An out-of-range value converts as it does in hardware.
   const outside = value >= 0 ? 0n : -(2n ** 63n);
   const fits = value > -(2 ** 63) && value < 2 ** 64;
   const bits = BigInt.asUintN(64, fits ? BigInt(Math.trunc(value)) : outside);
@@ -112,7 +115,7 @@ function readInteger(data: Uint8Array, at: number, { letter, size, isLittle }: F
 function pack(lua: LuaState, L: number): number {
   const format = new Format(byteString(lua.checkBytes(L, 1)));
   const out = new ByteWriter(64);
-  // So that a missing argument is told from one that is there.
+  // A nil sentinel makes a missing argument fail its type check.
   lua.api.lua_pushnil(L);
   let argument = 2;
   for (let field = format.next(0); field !== undefined; field = format.next(out.length)) {

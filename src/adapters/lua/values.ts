@@ -1,5 +1,6 @@
 /**
- * Replies in Lua: what `redis.call` gives to a script, and what a script answers, by the rules of Redis
+ * Conversion between replies and Lua values, for the results of `redis.call` and the return values of
+ * scripts. It follows the rules of Redis
  * (https://redis.io/docs/latest/develop/interact/programmability/lua-api/#data-type-conversion).
  */
 
@@ -19,33 +20,33 @@ import {
 import { BOOLEAN, NUMBER, STRING, TABLE } from './exports.ts';
 import { LuaError, type LuaState } from './state.ts';
 
-/** What Redis' conversion in C makes of a number that does not fit. */
+/** The result of Redis's C cast for an out-of-range number. */
 const integerLeast = -(2n ** 63n);
 
-/** Tables in a reply may be so deep in each other. */
+/** Maximum nesting depth of tables in a reply. */
 const depthMax = 200;
 
-/** A text up to its first zero byte, where C takes it to end. */
+/** Truncates a string at its first NUL byte, as C would. */
 export function ofC(text: string): string {
   const end = text.indexOf('\0');
   return end < 0 ? text : text.slice(0, end);
 }
 
-/** An error as it is sent, in one line. */
+/** Builds an error reply from its line, truncated at the first NUL byte. */
 export function errorOfLine(line: ByteString): ErrorReply {
   return ErrorReply.ofLine(ofC(line));
 }
 
 export class LuaValues {
   readonly #lua: LuaState;
-  /** The version of the protocol that the script has chosen: `redis.setresp`. */
+  /** The RESP version that the script selected with `redis.setresp`. */
   protocol: 2 | 3 = 2;
 
   constructor(lua: LuaState) {
     this.#lua = lua;
   }
 
-  /** Pushes a reply. An error becomes a table with `err`. */
+  /** Pushes a reply as a Lua value. An error becomes a table with an `err` field. */
   push(L: number, value: RespValue): void {
     const { api } = this.#lua;
     if (value === null) this.#pushNull(L);
@@ -129,7 +130,7 @@ export class LuaValues {
     }
   }
 
-  /** Pushes a table with one field, whose value `push` pushes. */
+  /** Pushes a table with one field, whose value is pushed by `push`. */
   #pushField(L: number, name: string, push: () => void): void {
     const { api } = this.#lua;
     this.#lua.reserve(L, 4);
@@ -149,7 +150,10 @@ export class LuaValues {
     }
   }
 
-  /** The value on top of the stack as a reply; it is taken off. @throws LuaError if it is nested too deeply */
+  /**
+   * Pops the top of the stack and converts it to a reply.
+   * @throws LuaError if it is nested too deeply
+   */
   take(L: number, depth = 0): RespValue {
     const { api, machine } = this.#lua;
     machine.spend(1);
@@ -194,7 +198,7 @@ export class LuaValues {
     return value;
   }
 
-  /** `map` and `set`. */
+  /** Converts a table with a `map` or `set` field. */
   #takePairs(L: number, depth: number): RespValue | undefined {
     const { api } = this.#lua;
     for (const name of ['map', 'set']) {
@@ -205,7 +209,7 @@ export class LuaValues {
         while (api.lua_next(L, -2) !== 0) {
           const value = name === 'map' ? this.take(L, depth) : null;
           if (name === 'set') this.#lua.pop(L);
-          // The key stays, so that the next one is found.
+          // Convert a copy of the key, because `lua_next` needs the original.
           api.lua_pushvalue(L, -1);
           pairs.push([this.take(L, depth), value]);
         }
@@ -217,7 +221,7 @@ export class LuaValues {
     return undefined;
   }
 
-  /** `big_number` and `verbatim_string`. */
+  /** Converts a table with a `big_number` or `verbatim_string` field. */
   #takeLong(L: number): RespValue | undefined {
     const digits = this.#field(L, 'big_number', STRING);
     if (digits !== undefined) {
@@ -238,7 +242,7 @@ export class LuaValues {
     return reply;
   }
 
-  /** Items from 1 up to the first that is nil. */
+  /** Converts the array part of a table, from index 1 to the first nil. */
   #takeList(L: number, depth: number): readonly RespValue[] {
     const { api } = this.#lua;
     const items: RespValue[] = [];
@@ -252,7 +256,7 @@ export class LuaValues {
   }
 }
 
-/** The status of most commands, which needs not be made anew. */
+/** Returns true for `OK`, the most common status, which has a shared reply object. */
 function isOk(status: Uint8Array): boolean {
   return status.length === 2 && status[0] === 0x4f && status[1] === 0x4b;
 }
@@ -263,7 +267,7 @@ function isList(value: object): value is readonly RespValue[] {
 
 function integerOf(value: number): number | bigint {
   const whole = Math.trunc(value);
-  // Not -0, which is sent as 0.
+  // Adding 0 turns -0 into 0.
   if (Number.isSafeInteger(whole)) return whole + 0;
   if (!Number.isFinite(whole)) return integerLeast;
   const exact = BigInt(whole);

@@ -1,11 +1,11 @@
 /**
- * Meter: rewrites a WebAssembly module so that whatever it does can be ended from outside.
+ * Fuel metering: instruments a WebAssembly module so that its execution can be interrupted.
  *
- * A function of WebAssembly cannot be interrupted, and a script may keep one busy for hours: by a loop in Lua, by a pattern
- * that backtracks, by sorting a large table. So at the head of each loop of each function a counter is taken down, and
- * when it is used up a function of ours is called (`tick`), which looks at the clock, and returns or throws. The counter is a
- * new global `fuel`; `tick` is called by way of the function table, at its first free place, so that no function gets another
- * number. The format: https://webassembly.github.io/spec/core/binary/.
+ * A WebAssembly function cannot be preempted, and a script can keep one busy for hours with a Lua loop, a
+ * backtracking pattern or a large sort. So every loop header decrements a counter, the new global `fuel`. At
+ * zero it calls the host function `tick`, which checks the clock and returns or throws. `tick` is called
+ * through the first free entry of the function table, because an import would renumber all functions. Binary
+ * format: https://webassembly.github.io/spec/core/binary/.
  */
 
 import { assert } from '../../base/assert.ts';
@@ -20,7 +20,7 @@ const LOOP = 0x03;
 
 export interface MeteredModule {
   readonly bytes: Uint8Array;
-  /** Where `tick` belongs in the function table. */
+  /** The index in the function table where the caller must install `tick`. */
   readonly tickAt: number;
 }
 
@@ -37,7 +37,7 @@ class Reader {
     return this.bytes[this.at++]!;
   }
 
-  /** An unsigned number in LEB128. */
+  /** Reads an unsigned LEB128 integer. */
   leb(): number {
     let value = 0;
     for (let factor = 1; ; factor *= 128) {
@@ -47,7 +47,7 @@ class Reader {
     }
   }
 
-  /** Passes over a number of any kind and length. */
+  /** Skips a LEB128 integer, signed or unsigned. */
   skipLeb(): void {
     while (this.u8() >= 0x80);
   }
@@ -71,7 +71,7 @@ function concat(parts: readonly (Uint8Array | readonly number[])[]): Uint8Array 
   return bytes;
 }
 
-/** What follows an opcode: so many numbers of any length, or one of these. */
+/** The immediates of an opcode are described by a count of LEB128 integers, or by one of these kinds. */
 const UNKNOWN = 255;
 const FOUR_BYTES = 10;
 const EIGHT_BYTES = 11;
@@ -79,7 +79,7 @@ const LIST = 12;
 const LIST_AND_ONE = 13;
 const PREFIX = 14;
 
-/** By opcode. Has what compilers of C make; anything else is refused. */
+/** The immediates of each opcode. Covers what C compilers emit; other opcodes fail an assertion. */
 const operands: Uint8Array = operandsOfAll();
 
 function operandsOfAll(): Uint8Array {
@@ -87,7 +87,7 @@ function operandsOfAll(): Uint8Array {
   const set = (kind: number, ranges: readonly (readonly [number, number])[]): void => {
     for (const [first, last] of ranges) kinds.fill(kind, first, last + 1);
   };
-  // Ends, returns, drop and select, all that calculates.
+  // End, return, drop, select, and all numeric instructions.
   set(0, [
     [0x00, 0x01],
     [0x05, 0x05],
@@ -97,7 +97,7 @@ function operandsOfAll(): Uint8Array {
     [0x45, 0xc4],
     [0xd1, 0xd1],
   ]);
-  // Blocks with their type, branches, calls, variables, size of the memory, whole constants, references.
+  // Blocks, branches, calls, variables, memory size, integer constants and references.
   set(1, [
     [0x02, 0x04],
     [0x0c, 0x0d],
@@ -107,7 +107,7 @@ function operandsOfAll(): Uint8Array {
     [0xd0, 0xd0],
     [0xd2, 0xd2],
   ]);
-  // Calls by way of the table, loads and stores.
+  // Indirect calls, loads and stores.
   set(2, [
     [0x11, 0x11],
     [0x28, 0x3e],
@@ -120,10 +120,10 @@ function operandsOfAll(): Uint8Array {
   return kinds;
 }
 
-/** The same for what follows 0xfc: conversions, and what is done to memory and tables as a whole. */
+/** Immediate counts for the 0xfc prefix: saturating conversions, and bulk memory and table instructions. */
 const operandsOfPrefixed: readonly number[] = [0, 0, 0, 0, 0, 0, 0, 0, 2, 1, 2, 1, 2, 1, 2, 1, 1, 1];
 
-/** Passes over what follows an opcode. */
+/** Skips the immediates of an opcode. */
 function skipOperands(reader: Reader, opcode: number): void {
   const kind = operands[opcode]!;
   let count = kind;
@@ -139,7 +139,7 @@ function skipOperands(reader: Reader, opcode: number): void {
   for (; count > 0; count--) reader.skipLeb();
 }
 
-/** The bodies of all functions, with `check` at the head of each loop. */
+/** Returns the code section with `check` inserted at every loop header. */
 function meteredCode(reader: Reader, check: readonly number[]): Uint8Array {
   const count = reader.leb();
   const bodies: (Uint8Array | readonly number[])[] = [lebOf(count)];
@@ -166,7 +166,7 @@ function meteredCode(reader: Reader, check: readonly number[]): Uint8Array {
   return concat(bodies);
 }
 
-/** The number of the type of functions that take and give nothing. */
+/** Returns the index of the function type with no parameters and no results. */
 function plainFunctionType(reader: Reader): number {
   const count = reader.leb();
   for (let type = 0; type < count; type++) {
@@ -180,7 +180,7 @@ function plainFunctionType(reader: Reader): number {
   assert(false, 'the module has a function without parameters and results');
 }
 
-/** Rewrites a module that exports its function table and imports no globals. */
+/** Instruments a module. It must export its function table and import no globals. */
 export function meter(module: Uint8Array): MeteredModule {
   const parts: (Uint8Array | readonly number[])[] = [module.subarray(0, 8)];
   let type = 0;
@@ -201,7 +201,7 @@ export function meter(module: Uint8Array): MeteredModule {
     } else if (section === SECTION_GLOBAL) {
       const count = reader.leb();
       fuel = lebOf(count);
-      // i32, can be changed, at first 0
+      // A mutable i32, initially 0.
       const global = [0x7f, 1, 0x41, 0, 0x0b];
       content = concat([lebOf(count + 1), module.subarray(reader.at, end), global]);
     } else if (section === SECTION_EXPORT) {
@@ -222,7 +222,7 @@ export function meter(module: Uint8Array): MeteredModule {
   return { bytes: concat(parts), tickAt };
 }
 
-/** A number from 0 on as a signed one: the last byte must not look negative. */
+/** Encodes a non-negative integer as signed LEB128, in which the sign bit of the last byte must be clear. */
 function signedLebOf(value: number): number[] {
   const bytes = lebOf(value);
   const last = bytes.at(-1)!;

@@ -1,10 +1,11 @@
 /**
- * What is used of WebAssembly, in types: those of Node.js leave it out, and those of browsers bring in the whole browser.
+ * Types for the parts of the WebAssembly API in use. Node.js's type definitions omit them, and TypeScript's
+ * come only with the whole DOM library.
  */
 
 export interface WasmMemory {
   readonly buffer: ArrayBuffer;
-  /** @throws RangeError beyond what there is */
+  /** @throws RangeError if the memory cannot grow that far */
   grow(pages: number): number;
 }
 
@@ -39,8 +40,9 @@ const header = [0, 0x61, 0x73, 0x6d, 1, 0, 0, 0];
 const I32 = 0x7f;
 
 /**
- * Makes functions of ours fit for a function table, which takes functions of WebAssembly alone: a module that exports what it
- * imports. One for each type; @param results 0 or 1
+ * Returns a function that wraps host functions of one signature for a function table, which accepts only
+ * WebAssembly functions. The wrapper is a module that re-exports its import.
+ * @param results 0 or 1
  */
 export function wrapperOf(parameters: number, results: number): (call: unknown) => unknown {
   const type = [
