@@ -5,11 +5,10 @@
 
 import { byteString } from '../../base/bytes.ts';
 import type { UpdateFunction, UpdateReply } from '../../node/api/api.ts';
-import { UpdateError } from '../../node/api/api.ts';
 import { KIND_STRING } from '../../rows/row.ts';
+import { type Args, fail, NO_EVENTS, WRONG_TYPE } from '../core/update-results.ts';
 
 const noBytes = new Uint8Array(0);
-const wrongType = 'WRONGTYPE Operation against a key holding the wrong kind of value';
 
 export function bitAt(bytes: Uint8Array, at: number): number {
   return ((bytes[Math.floor(at / 8)] ?? 0) >> (7 - (at % 8))) & 1;
@@ -49,7 +48,7 @@ function lengthNeeded(steps: readonly string[]): number {
 
 /** `bits step …`: reads and writes bit fields, and replies with the result of each step. */
 export const bits: UpdateFunction = (current, args) => {
-  if (current !== undefined && current.kind !== KIND_STRING) return { reply: new UpdateError(wrongType) };
+  if (current !== undefined && current.kind !== KIND_STRING) return fail(WRONG_TYPE);
   const steps = args.map((arg) => byteString(arg));
   const length = lengthNeeded(steps);
   const old = current?.value ?? noBytes;
@@ -66,7 +65,7 @@ export const bits: UpdateFunction = (current, args) => {
       continue;
     }
     if (!/^[GSI] [iu]\d+ \d+ -?\d+$/.test(step))
-      return { reply: new UpdateError('ERR this node does not know what is to be done with the bits') };
+      return fail('ERR this node does not support the requested bit operation');
     const at = Number(offset);
     const before = fieldAt(value, type, at);
     if (word === 'G') {
@@ -86,3 +85,9 @@ export const bits: UpdateFunction = (current, args) => {
   if (length === 0) return { reply: replies };
   return { reply: replies, body: { kind: KIND_STRING, value, expireAt: current?.expireAt ?? 0 } };
 };
+
+/** Returns the keyspace events of a `bits` update that has written. There is none if every writing step overflowed. */
+export function bitsEvents(args: Args, replies: readonly UpdateReply[]): readonly string[] {
+  const steps = args.map((step) => byteString(step)).filter((step) => !step.startsWith('O'));
+  return steps.some((step, at) => !step.startsWith('G') && replies[at] !== null) ? ['setbit'] : NO_EVENTS;
+}

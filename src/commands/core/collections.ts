@@ -12,7 +12,7 @@ import type { Collection } from '../../rows/collection.ts';
 import type { Values } from '../../rows/values.ts';
 import { performTogether } from '../transactions/commands.ts';
 import { refuse } from './arguments.ts';
-import { tellChanges } from './collection-events.ts';
+import { emitCollectionEvents } from './collection-events.ts';
 import type { Call, Handler } from './command.ts';
 import { CommandError, errorReply } from './error-replies.ts';
 import { areOfOneSlot } from './key-groups.ts';
@@ -148,7 +148,7 @@ function answer(call: Call, collections: readonly Collection[], run: CollectionR
     if (!(error instanceof CommandError)) throw error;
     reply = error.reply;
   }
-  tellChanges(call, collections, before);
+  emitCollectionEvents(call, collections, before);
   call.reply(reply);
 }
 

@@ -85,6 +85,11 @@ export interface CommandSpec {
    * Omitted for a container.
    */
   readonly order?: KeyMode | 'plain-write' | 'after-writes' | 'free' | 'barrier';
+  /**
+   * The keyspace event for each collection that the command changes: a name, a function that returns one, or null for no event.
+   * Defaults to the command's name. The function is called only after a change, so its arguments are valid.
+   */
+  readonly event?: string | null | ((args: readonly Uint8Array[], keyIndex: number) => string);
   /** How it differs from Redis, for docs/reference/commands.md. */
   readonly differs?: string;
   /** Why the command is unsupported. This is its only reply, and its entry in docs/reference/commands.md. */

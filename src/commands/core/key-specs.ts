@@ -40,6 +40,11 @@ function countedKeysOf(args: readonly Uint8Array[], countAt: number): readonly B
   return args.slice(countAt + 1, countAt + 1 + count).map((key) => byteString(key));
 }
 
+/** Returns the first argument after the keys of a valid command whose `numkeys` is at `countAt`. */
+export function argumentAfterKeys(args: readonly Uint8Array[], countAt: number): Uint8Array {
+  return args[countAt + 1 + keyCountOf(args, countAt)]!;
+}
+
 /** Returns the keys among a command's arguments. The arity must have been checked. */
 export function keysOf(command: Command, args: readonly Uint8Array[]): readonly ByteString[] {
   const spec = command.spec.keys;

@@ -10,9 +10,9 @@ import { UpdateError } from '../../node/api/api.ts';
 import { ErrorReply, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_STRING, type Row, type RowBody, rowKind, rowValue } from '../../rows/row.ts';
-import { WRONG_TYPE } from '../strings/updates.ts';
 import { Call, type CallRunner, type Handler } from './command.ts';
 import { CommandError, errorReply, replyOfError } from './error-replies.ts';
+import { WRONG_TYPE } from './update-results.ts';
 
 export const ERROR_WRONG_TYPE: ErrorReply = errorReply(WRONG_TYPE);
 

@@ -25,6 +25,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(log(N)) for each item added, where N is the number of elements in the sorted set.',
     syntax: 'key [condition=NX|XX] [change=CH] (data=longitude:double latitude:double member)...',
     order: 'update',
+    event: 'zadd',
   },
   {
     name: 'geodist',
@@ -114,6 +115,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'key longitude:double latitude:double radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count-block=(COUNT count) [ANY]] [order=ASC|DESC] [store=(storekey=STORE key)|(storedistkey=STOREDIST key)]',
     order: 'update',
+    event: 'georadiusstore',
     differs: `${inOneSlot} ${order}`,
   },
   {
@@ -147,6 +149,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'key member radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count-block=(COUNT count) [ANY]] [order=ASC|DESC] [store=(storekey=STORE key)|(storedistkey=STOREDIST key)]',
     order: 'update',
+    event: 'georadiusstore',
     differs: `${inOneSlot} ${order}`,
   },
   {

@@ -29,6 +29,7 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: 'key field value',
     order: 'update',
+    event: 'hset',
   },
   {
     name: 'hmset',
@@ -42,6 +43,7 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of fields being set',
     syntax: 'key (data=field value)...',
     order: 'update',
+    event: 'hset',
   },
   {
     name: 'hget',
@@ -251,6 +253,7 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of specified fields',
     syntax: 'key milliseconds [condition=NX|XX|GT|LT] (fields=FIELDS numfields:integer field...)',
     order: 'update',
+    event: 'hexpire',
   },
   {
     name: 'hexpireat',
@@ -264,6 +267,7 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of specified fields',
     syntax: 'key unix-time-seconds [condition=NX|XX|GT|LT] (fields=FIELDS numfields:integer field...)',
     order: 'update',
+    event: 'hexpire',
   },
   {
     name: 'hpexpireat',
@@ -277,6 +281,7 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of specified fields',
     syntax: 'key unix-time-milliseconds [condition=NX|XX|GT|LT] (fields=FIELDS numfields:integer field...)',
     order: 'update',
+    event: 'hexpire',
   },
   {
     name: 'hpersist',

@@ -12,7 +12,7 @@ import { KIND_STRING } from '../../rows/row.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { gather, updateKey } from '../core/node-requests.ts';
-import { WRONG_TYPE } from '../strings/updates.ts';
+import { WRONG_TYPE } from '../core/update-results.ts';
 import {
   addElement,
   encodedRegisters,

@@ -1,9 +1,14 @@
 /** Metadata of the list commands. The fields are described in `src/commands/core/command.ts`. */
 
+import { isWord } from '../core/arguments.ts';
 import type { CommandSpec } from '../core/command.ts';
+import { argumentAfterKeys } from '../core/key-specs.ts';
 
 const inOneSlot = 'The keys must lie in one slot: give them a common `{tag}`.';
 const bySlot = 'Keys in several slots are tried slot by slot, in their order.';
+
+const popEvent = (side: Uint8Array): string => (isWord(side, 'LEFT') ? 'lpop' : 'rpop');
+const pushEvent = (side: Uint8Array): string => (isWord(side, 'LEFT') ? 'lpush' : 'rpush');
 
 export const LISTS_COMMANDS: readonly CommandSpec[] = [
   {
@@ -47,6 +52,7 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = [
       'O(1) for each element added, so O(N) to add N elements when the command is called with multiple arguments',
     syntax: 'key element...',
     order: 'update',
+    event: 'lpush',
   },
   {
     name: 'rpushx',
@@ -61,6 +67,7 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = [
       'O(1) for each element added, so O(N) to add N elements when the command is called with multiple arguments',
     syntax: 'key element...',
     order: 'update',
+    event: 'rpush',
   },
   {
     name: 'lpop',
@@ -209,6 +216,7 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: 'source destination (wherefrom=LEFT|RIGHT) (whereto=LEFT|RIGHT)',
     order: 'update',
+    event: (args, keyIndex) => (keyIndex === 0 ? popEvent(args[3]!) : pushEvent(args[4]!)),
     differs: inOneSlot,
   },
   {
@@ -223,6 +231,7 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: 'source destination',
     order: 'update',
+    event: (_, keyIndex) => (keyIndex === 0 ? 'rpop' : 'lpush'),
     differs: inOneSlot,
   },
   {
@@ -237,6 +246,7 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N+M) where N is the number of provided keys and M is the number of elements returned',
     syntax: 'numkeys:integer key... (where=LEFT|RIGHT) [COUNT count]',
     order: 'update',
+    event: (args) => popEvent(argumentAfterKeys(args, 1)),
     differs: bySlot,
   },
 ];

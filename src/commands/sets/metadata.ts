@@ -128,6 +128,7 @@ export const SETS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: 'source destination member',
     order: 'update',
+    event: (_, keyIndex) => (keyIndex === 0 ? 'srem' : 'sadd'),
     differs: inOneSlot,
   },
   {

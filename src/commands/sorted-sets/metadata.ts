@@ -1,8 +1,19 @@
 /** Metadata of the sorted-set commands. The fields are described in `src/commands/core/command.ts`. */
 
+import { isWord } from '../core/arguments.ts';
 import type { CommandSpec } from '../core/command.ts';
+import { argumentAfterKeys } from '../core/key-specs.ts';
 
 const inOneSlot = 'The keys must lie in one slot: give them a common `{tag}`.';
+
+/** ZADD with the INCR option emits the event of ZINCRBY. The options precede the first score. */
+function zaddEvent(args: readonly Uint8Array[]): string {
+  for (const arg of args.slice(2)) {
+    if (isWord(arg, 'INCR')) return 'zincr';
+    if (!['NX', 'XX', 'GT', 'LT', 'CH'].some((option) => isWord(arg, option))) break;
+  }
+  return 'zadd';
+}
 
 export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
   {
@@ -18,6 +29,7 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'key [condition=NX|XX] [comparison=GT|LT] [change=CH] [increment=INCR] (data=score:double member)...',
     order: 'update',
+    event: zaddEvent,
     differs: 'Scores are decimal, here and in all commands of sorted sets: hexadecimal (`0x10`) is refused.',
   },
   {
@@ -32,6 +44,7 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(log(N)) where N is the number of elements in the sorted set.',
     syntax: 'key increment member',
     order: 'update',
+    event: 'zincr',
   },
   {
     name: 'zrem',
@@ -321,6 +334,7 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
       'O(K) + O(M*log(N)) where K is the number of provided keys, N being the number of elements in the sorted set, and M being the number of elements popped.',
     syntax: 'numkeys:integer key... (where=MIN|MAX) [COUNT count]',
     order: 'update',
+    event: (args) => (isWord(argumentAfterKeys(args, 1), 'MAX') ? 'zpopmax' : 'zpopmin'),
     differs: inOneSlot,
   },
   {

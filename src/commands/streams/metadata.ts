@@ -128,6 +128,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'key group consumer min-idle-time id... [IDLE ms:integer] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]',
     order: 'update',
+    event: null,
     differs: '`RETRYCOUNT` over 2^48 - 1 becomes that.',
   },
   {
@@ -144,6 +145,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1) if COUNT is small',
     syntax: 'key group consumer min-idle-time start:string [COUNT count] [JUSTID]',
     order: 'update',
+    event: null,
   },
   {
     name: 'xgroup',
@@ -250,6 +252,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     syntax:
       '(group-block=GROUP group consumer) [COUNT count] [BLOCK milliseconds] [NOACK] (streams=STREAMS key... id...)',
     order: 'update',
+    event: null,
     differs:
       'The streams must lie in one slot. A group or consumer may be named `STREAMS` only where `GROUP` is the first option.',
   },
@@ -357,5 +360,6 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1) for each message ID processed',
     syntax: 'key group id...',
     order: 'update',
+    event: null,
   },
 ];

@@ -7,15 +7,15 @@
  * extended.
  */
 
-import { byteString, bytesOf, equalBytes } from '../../base/bytes.ts';
+import { byteString, bytesOf } from '../../base/bytes.ts';
 import type { UpdateContext, UpdateFunction, UpdateReply, UpdateResult } from '../../node/api/api.ts';
-import { UpdateError } from '../../node/api/api.ts';
 import { fitsInteger64, parseInteger64 } from '../../resp/number.ts';
-import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
+import { KIND_STRING, type RowBody } from '../../rows/row.ts';
 import { bits } from '../bitmaps/updates.ts';
+import { KEY_UPDATES, matchesContext } from '../core/key-updates.ts';
 import { addLongDoubles, formatLongDouble, LONG_DOUBLE_ZERO, parseLongDouble } from '../core/long-double.ts';
+import { type Args, fail, keep, numberOf, remove, removeUnseen, WRONG_TYPE } from '../core/update-results.ts';
 
-export const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value';
 const notInteger = 'ERR value is not an integer or out of range';
 const overflow = 'ERR increment or decrement would overflow';
 const notFloat = 'ERR value is not a valid float';
@@ -23,25 +23,6 @@ const floatOverflow = 'ERR increment would produce NaN or Infinity';
 /** Redis' `proto-max-bulk-len`. */
 export const STRING_BYTES_MAX: number = 512 * 1024 * 1024;
 export const STRING_TOO_LONG = 'ERR string exceeds maximum allowed size (proto-max-bulk-len)';
-
-type Args = readonly Uint8Array[];
-
-function keep(reply: UpdateReply): UpdateResult {
-  return { reply };
-}
-
-function fail(message: string): UpdateResult {
-  return { reply: new UpdateError(message) };
-}
-
-function remove(reply: UpdateReply): UpdateResult {
-  return { reply, body: BODY_TOMBSTONE };
-}
-
-/** Deletes a key that is absent here, because another replica may hold it. */
-function removeUnseen(reply: UpdateReply): UpdateResult {
-  return { reply, body: BODY_DELETE_UNSEEN };
-}
 
 function isPast(expireAt: number, context: UpdateContext): boolean {
   return expireAt !== 0 && expireAt <= context.wall;
@@ -55,10 +36,6 @@ function put(reply: UpdateReply, value: Uint8Array, expireAt: number, context: U
 
 function isOther(current: RowBody | undefined): boolean {
   return current !== undefined && current.kind !== KIND_STRING;
-}
-
-function numberOf(arg: Uint8Array | undefined): number {
-  return arg === undefined ? 0 : Number(byteString(arg));
 }
 
 /**
@@ -146,70 +123,16 @@ function incrbyfloat(current: RowBody | undefined, args: Args, context: UpdateCo
   return put(value, value, current?.expireAt ?? 0, context);
 }
 
-/** `del`. Replies 1 if the key existed. */
-function del(current: RowBody | undefined): UpdateResult {
-  return current === undefined ? removeUnseen(0) : remove(1);
-}
-
-/** `delsame value expireAt`: deletes the key only if its value and expiry time match. Replies 1 if it did. */
-function delsame(current: RowBody | undefined, args: Args): UpdateResult {
-  if (current === undefined) return removeUnseen(0);
-  if (current.expireAt !== numberOf(args[1])) return keep(0);
-  return equalBytes(current.value, args[0]!) ? remove(1) : keep(0);
-}
-
-/**
- * Returns true if the key's causal context still equals `seen`. An empty context matches only by identity.
- * The option `X` also requires the key to exist: expiry does not change the context, so a client that read a
- * value passes it.
- */
-function isAsSeen(
-  current: RowBody | undefined,
-  seen: Uint8Array,
-  options: Uint8Array | undefined,
-  context: UpdateContext,
-): boolean {
-  if (current === undefined && options !== undefined && byteString(options).includes('X')) return false;
-  const now = context.contextOf();
-  return now === seen || (seen.length > 0 && equalBytes(now, seen));
-}
-
 /**
  * `putmatch context value expireAt [options]`: compare-and-set by causal context. Replies 1, or 0 if the key
  * has changed. Accepts the option `X`.
  */
 function putmatch(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
-  if (!isAsSeen(current, args[0]!, args[3], context)) return keep(0);
+  if (!matchesContext(current, args[0]!, args[3], context)) return keep(0);
   return { ...put(1, args[1]!, numberOf(args[2]), context), isNew: true };
 }
 
-/** `delmatch context [options]`: like `putmatch`, but deletes the key. */
-function delmatch(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
-  if (!isAsSeen(current, args[0]!, args[1], context)) return keep(0);
-  return current === undefined ? keep(1) : remove(1);
-}
-
-/** `expire expireAt conditions`, with any of `NX XX GT LT`. Replies 1 if the expiry was set. */
-function expire(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
-  const at = numberOf(args[0]);
-  if (current === undefined) return at <= context.wall && args[1]!.length === 0 ? removeUnseen(0) : keep(0);
-  const conditions = byteString(args[1]!).split(' ');
-  const old = current.expireAt;
-  if (conditions.includes('NX') && old !== 0) return keep(0);
-  if (conditions.includes('XX') && old === 0) return keep(0);
-  if (conditions.includes('GT') && (old === 0 || at <= old)) return keep(0);
-  if (conditions.includes('LT') && old !== 0 && at >= old) return keep(0);
-  if (at <= context.wall) return remove(1);
-  return { reply: 1, body: { kind: current.kind, value: current.value, expireAt: at } };
-}
-
-/** `persist`. Replies 1 if the key had an expiry time. */
-function persist(current: RowBody | undefined): UpdateResult {
-  if (current === undefined || current.expireAt === 0) return keep(0);
-  return { reply: 1, body: { kind: current.kind, value: current.value, expireAt: 0 } };
-}
-
-/** All update functions by name, for `NodeOptions.updates`. */
+/** All update functions by name, including those of bitmaps and of keys of any type, for `NodeOptions.updates`. */
 export const UPDATES: ReadonlyMap<string, UpdateFunction> = new Map<string, UpdateFunction>([
   ['set', set],
   ['getex', getex],
@@ -218,11 +141,7 @@ export const UPDATES: ReadonlyMap<string, UpdateFunction> = new Map<string, Upda
   ['setrange', setrange],
   ['incr', incr],
   ['incrbyfloat', incrbyfloat],
-  ['del', del],
-  ['delsame', delsame],
   ['putmatch', putmatch],
-  ['delmatch', delmatch],
-  ['expire', expire],
-  ['persist', persist],
   ['bits', bits],
+  ...KEY_UPDATES,
 ]);
