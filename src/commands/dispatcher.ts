@@ -52,19 +52,19 @@ import { NOT_QUEUED, performTogether } from './transactions/commands.ts';
 const noKeys: readonly ByteString[] = [];
 /** How many bytes of an unknown command's name, and of its arguments, Redis quotes in the error. */
 const unknownBytesShown = 128;
-const errorNested = errorReply('ERR DURE.WITH stands before a command, not before another DURE.WITH');
+const errorNested = errorReply('ERR DURE.WITH cannot be nested');
 const errorOverfull = errorReply(
   'TRYAGAIN the node buffers as much as it allows for its clients; nothing was done; try again later',
 );
 const errorWithInTransaction = errorReply(
-  'ERR DURE.WITH stands before no command of a transaction, which goes by one policy; set that of the connection with DURE.CONSISTENCY before MULTI',
+  'ERR DURE.WITH is not allowed inside a transaction, which has one policy; set it with DURE.CONSISTENCY before MULTI',
 );
 const errorNotInTransaction = errorReply('ERR Command not allowed inside a transaction');
 const errorTransactionTooLarge = errorReply(
-  `ERR a transaction may have ${TRANSACTION_BYTES_MAX} bytes of arguments; nothing of it will be done`,
+  `ERR a transaction may have ${TRANSACTION_BYTES_MAX} bytes of arguments at most; EXEC will discard it`,
 );
 const errorSelectInTransaction = errorReply(
-  'ERR a transaction is of one database: SELECT it before MULTI; nothing of the transaction will be done',
+  'ERR a transaction cannot change the database: use SELECT before MULTI; EXEC will discard the transaction',
 );
 const QUEUED = new SimpleString('QUEUED');
 
@@ -518,7 +518,7 @@ function unknownSubcommand(command: Command, name: Uint8Array): ErrorReply {
 }
 
 function noPolicy({ fullName }: Command): ErrorReply {
-  return errorReply(`ERR '${fullName}' asks for no data, so no policy can be said for it by DURE.WITH`);
+  return errorReply(`ERR '${fullName}' does not access data, so DURE.WITH cannot set a policy for it`);
 }
 
 /** Holds the arguments of short-lived commands. */

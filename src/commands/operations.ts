@@ -73,7 +73,7 @@ const ofCommands: ReadonlyMap<string, Program> = new Map([
 
 const table = new CommandTable(COMMANDS, HANDLERS, new Map());
 
-const beyond = 'a command of a transaction works on its keys alone' as never;
+const beyond = 'a command in a transaction accesses only its keys' as never;
 
 /**
  * Returns the context of commands inside a transaction or script. They can access only their keys, not the
@@ -169,7 +169,7 @@ function perform(
     if (error instanceof CodedError) return replyOfError(error);
     throw error;
   }
-  assert(reply !== undefined, 'a command on a view is answered at once');
+  assert(reply !== undefined, 'a command on a view replies synchronously');
   return reply;
 }
 

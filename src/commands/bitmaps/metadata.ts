@@ -38,7 +38,7 @@ export const BITS_COMMANDS: readonly CommandSpec[] = [
     group: 'bitmap',
     since: '2.2.0',
     summary: 'Sets or clears the bit at offset in the string value stored at key',
-    complexity: 'O(1)',
+    complexity: 'O(N) where N is the length of the resulting string',
     syntax: 'key offset value:integer',
     order: 'update',
   },
@@ -90,7 +90,7 @@ export const BITS_COMMANDS: readonly CommandSpec[] = [
     group: 'bitmap',
     since: '3.2.0',
     summary: 'Perform arbitrary bitfield integer operations on strings',
-    complexity: 'O(1) for each subcommand specified',
+    complexity: 'O(1) for each subcommand specified, plus O(N) in the length of the string if it writes',
     syntax:
       'key [operation=(get-block=GET encoding offset)|(write=[overflow-block=OVERFLOW WRAP|SAT|FAIL] (write-operation=(set-block=SET encoding offset value:integer)|(incrby-block=INCRBY encoding offset increment)))]...',
     order: 'update',

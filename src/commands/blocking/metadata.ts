@@ -3,9 +3,9 @@
 import type { CommandSpec } from '../core/command.ts';
 
 const waits =
-  'Who waits is served shortly after the write that brings an element, not with it: the next command of the writer may still find that element. The timeout is decimal.';
-const inOneSlot = `The keys must lie in one slot: give them a common \`{tag}\`. ${waits}`;
-const bySlot = `Keys in several slots are tried slot by slot, in their order. ${waits}`;
+  'A blocked client is served shortly after the write that adds an element, not atomically with it, so the next command of the writer may still see that element. The timeout must be decimal, not hexadecimal.';
+const inOneSlot = `The keys must be in one slot: give them a common \`{tag}\`. ${waits}`;
+const bySlot = `Keys in several slots are tried slot by slot, in argument order. ${waits}`;
 
 export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
   {

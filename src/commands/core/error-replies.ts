@@ -48,7 +48,7 @@ export interface ErrorWords {
 export const ERROR_WORDS: Readonly<Record<ErrorCode, ErrorWords>> = {
   'quorum-unreachable': {
     code: 'TRYAGAIN',
-    meaning: 'fewer replicas can be reached, and vouch for their data, than the quorum needs',
+    meaning: 'too few replicas are reachable and authoritative for a quorum',
     advice: 'try again',
   },
   'deadline-exceeded': {
@@ -58,7 +58,7 @@ export const ERROR_WORDS: Readonly<Record<ErrorCode, ErrorWords>> = {
   },
   overloaded: {
     code: 'TRYAGAIN',
-    meaning: 'the node has as many requests as it allows',
+    meaning: 'the node has reached its limit of in-flight requests',
     advice: 'try again later',
   },
   unavailable: {
@@ -73,7 +73,7 @@ export const ERROR_WORDS: Readonly<Record<ErrorCode, ErrorWords>> = {
     advice: 'check the clocks',
   },
   'storage-failed': { code: 'MISCONF', meaning: 'storage failed', advice: 'see the log of the node' },
-  'storage-full': { code: 'OOM', meaning: 'memory or disk is full; reads go on', advice: '' },
+  'storage-full': { code: 'OOM', meaning: 'memory or disk is full; reads still work', advice: '' },
   corrupt: {
     code: 'MISCONF',
     meaning: 'stored bytes failed their checksum',
@@ -86,21 +86,21 @@ export const ERROR_WORDS: Readonly<Record<ErrorCode, ErrorWords>> = {
   },
   straggler: {
     code: 'TRYAGAIN',
-    meaning: 'the write came too late to be told from one that was deleted',
+    meaning: 'the write is too old to be distinguished from one that was deleted',
     advice: 'try again; check the clocks',
   },
   unsupported: {
     code: 'ERR',
-    meaning: 'a node of the cluster does not know this operation',
+    meaning: 'a node of the cluster does not support this operation',
     advice: 'upgrade it',
   },
   siblings: { code: 'SIBLINGS', meaning: 'the key has several values, written concurrently', advice: '' },
   'siblings-full': {
     code: 'SIBLINGS',
-    meaning: 'the key has as many siblings as allowed',
+    meaning: 'the key has reached the sibling limit',
     advice: '',
   },
-  invalid: { code: 'ERR', meaning: 'the request cannot be carried out', advice: '' },
+  invalid: { code: 'ERR', meaning: 'the request is invalid', advice: '' },
 };
 
 /** Matches messages (of storage and limits) that already state that the request had no effect. */

@@ -194,6 +194,6 @@ function failureOf(
   );
   return new ErrorReply(
     'UNKNOWN',
-    `${applied} of ${call.keys.length} keys are done, the others are not, or may be (${first.text}); read the keys to know`,
+    `${applied} of ${call.keys.length} keys were applied, the others may or may not be (${first.text}); read the keys to know`,
   );
 }

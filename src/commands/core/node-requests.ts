@@ -263,6 +263,6 @@ export function errorOfParts(errors: readonly CodedError[], ended: number, partC
   if (first.outcome === 'none' || (unknown === undefined && applied === 0)) return replyOfError(first);
   return new ErrorReply(
     'UNKNOWN',
-    `${applied} of ${partCount} keys are done, the others are not, or may be: ${first.message}; read the keys to know`,
+    `${applied} of ${partCount} keys were applied, the others may or may not be: ${first.message}; read the keys to know`,
   );
 }

@@ -74,7 +74,7 @@ export class Lane {
 
   /** Marks a started command as complete. */
   leave(command: Footprint): void {
-    assert(this.#running > 0, 'a command leaves a lane that it entered');
+    assert(this.#running > 0, 'only a running command leaves the pipeline');
     this.#running--;
     if (command.mode !== 'read') this.#writing--;
     if (command === this.#alone) this.#alone = undefined;

@@ -24,7 +24,7 @@ const wordsMax = 8;
 const textsMax = 64;
 
 const errorNoDo = errorReply(
-  'ERR DURE.WITH: expected DO and a command after the words of a policy, as in DURE.WITH PC/EC DO GET key',
+  'ERR DURE.WITH: expected DO and a command after the policy, as in DURE.WITH PC/EC DO GET key',
 );
 
 /** A parsed prefix. */

@@ -27,8 +27,8 @@ const errorChanging = new CodedError(
 );
 
 /**
- * Answers a read-only call whose keys lie in one slot.
- * @param byKey the command's handler, which reads each key on its own
+ * Executes a read-only call whose keys are in one slot.
+ * @param byKey the command's handler, which reads each key separately
  */
 export function readSnapshot(call: Call, byKey: Handler): void {
   const { keys, node } = call;

@@ -2,9 +2,9 @@
 
 import type { CommandSpec, KeySpec } from '../core/command.ts';
 
-const inOneSlot = 'The keys must lie in one slot: give them a common `{tag}`.';
+const inOneSlot = 'The keys must be in one slot: give them a common `{tag}`.';
 const order =
-  'Without `ASC` or `DESC` members come in the order of their scores, and `ANY` takes the first of them that lie in the area.';
+  'Without `ASC` or `DESC` members are returned in score order, and `ANY` returns the first matches in that order.';
 
 /** Returns the key spec of a command with an optional STORE or STOREDIST key at or after argument `from`. */
 function storesAfter(from: number): KeySpec {

@@ -70,7 +70,7 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of fields being requested',
     syntax: 'key field...',
     order: 'read',
-    differs: 'It answers at most 32 MiB.',
+    differs: 'The reply is limited to 32 MiB.',
   },
   {
     name: 'hgetall',
@@ -86,7 +86,7 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key',
     order: 'read',
     differs:
-      'Fields are told in the order of their bytes, also of a small hash, which Redis tells in the order they were added.',
+      'Fields are always returned in byte order. Redis returns the fields of a small hash in insertion order.',
   },
   {
     name: 'hdel',
@@ -180,7 +180,7 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: 'key field increment:double',
     order: 'update',
-    differs: 'Hexadecimal (`0x10`) is refused.',
+    differs: 'Hexadecimal numbers (`0x10`) are rejected.',
   },
   {
     name: 'hstrlen',
@@ -209,7 +209,7 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key [options=count [WITHVALUES]]',
     order: 'read',
     differs:
-      'With a count below 0 it answers at most 1,048,576 fields, of 16 MiB together; more is `out of range`.',
+      'With a negative count the reply is limited to 1,048,576 fields and 16 MiB; a larger one fails with `out of range`.',
   },
   {
     name: 'hscan',
@@ -239,7 +239,7 @@ export const HASHES_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key seconds [condition=NX|XX|GT|LT] (fields=FIELDS numfields:integer field...)',
     order: 'update',
     differs:
-      'A field whose time has come is gone for `HLEN` and `HDEL` at once, and is no event (`hexpired`). A [large hash](design/collections.md#large-collections) whose last fields expire is empty, but `EXISTS`, `TYPE` and `SCAN` still show its key.',
+      'An expired field is immediately invisible to `HLEN` and `HDEL`, and emits no `hexpired` event. A [large hash](../internals/collections.md#large-collections) whose last fields have expired is empty, but `EXISTS`, `TYPE` and `SCAN` still show its key.',
   },
   {
     name: 'hpexpire',

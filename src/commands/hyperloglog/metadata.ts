@@ -6,8 +6,8 @@ import type { CommandSpec } from '../core/command.ts';
 const ofRedisTests = {
   group: 'hyperloglog',
   since: '2.8.9',
-  summary: 'Refused: an internal command of the test suite of Redis',
-  refusal: 'it is an internal command of the test suite of Redis',
+  summary: 'Not supported: an internal command of the Redis test suite',
+  refusal: 'it is an internal command of the Redis test suite',
   complexity: 'O(1)',
   order: 'free',
 } as const;
@@ -21,7 +21,7 @@ export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = [
     categories: 'write hyperloglog fast',
     group: 'hyperloglog',
     since: '2.8.9',
-    summary: 'Add elements to a HyperLogLog, which estimates how many different ones it was given',
+    summary: 'Add elements to a HyperLogLog, which estimates the number of distinct elements',
     complexity: 'O(1) to add every element',
     syntax: 'key [element]...',
     order: 'update',
@@ -34,11 +34,11 @@ export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = [
     categories: 'read hyperloglog slow',
     group: 'hyperloglog',
     since: '2.8.9',
-    summary: 'Estimate how many different elements were added to any of the keys',
+    summary: 'Estimate the number of distinct elements in the union of HyperLogLogs',
     complexity: 'O(N) where N is the number of keys',
     syntax: 'key...',
     order: 'read',
-    differs: 'Writes nothing: the estimate is not kept in the value.',
+    differs: 'Never writes: the estimate is not cached in the value.',
   },
   {
     name: 'pfmerge',
@@ -48,11 +48,12 @@ export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = [
     categories: 'write hyperloglog slow',
     group: 'hyperloglog',
     since: '2.8.9',
-    summary: 'Merge HyperLogLogs into the first',
+    summary: 'Merge HyperLogLogs into the destination key',
     complexity: 'O(N) to merge N HyperLogLogs',
     syntax: 'destkey:key [sourcekey:key]...',
     order: 'update',
-    differs: 'The keys may lie in different slots. What is added to the first meanwhile stays.',
+    differs:
+      'The keys may be in different slots. Elements added to the destination concurrently are preserved.',
   },
   {
     ...ofRedisTests,

@@ -4,8 +4,8 @@ import { isWord } from '../core/arguments.ts';
 import type { CommandSpec } from '../core/command.ts';
 import { argumentAfterKeys } from '../core/key-specs.ts';
 
-const inOneSlot = 'The keys must lie in one slot: give them a common `{tag}`.';
-const bySlot = 'Keys in several slots are tried slot by slot, in their order.';
+const inOneSlot = 'The keys must be in one slot: give them a common `{tag}`.';
+const bySlot = 'Keys in several slots are tried slot by slot, in argument order.';
 
 const popEvent = (side: Uint8Array): string => (isWord(side, 'LEFT') ? 'lpop' : 'rpop');
 const pushEvent = (side: Uint8Array): string => (isWord(side, 'LEFT') ? 'lpush' : 'rpush');

@@ -2,7 +2,7 @@
 
 import type { CommandSpec } from '../core/command.ts';
 
-const inOneSlot = 'The keys must lie in one slot: give them a common `{tag}`.';
+const inOneSlot = 'The keys must be in one slot: give them a common `{tag}`.';
 
 export const SETS_COMMANDS: readonly CommandSpec[] = [
   {
@@ -114,7 +114,7 @@ export const SETS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key [count]',
     order: 'read',
     differs:
-      'With a count below 0 it answers at most 1,048,576 members, of 16 MiB together; more is `out of range`.',
+      'With a negative count the reply is limited to 1,048,576 members and 16 MiB; a larger one fails with `out of range`.',
   },
   {
     name: 'smove',
@@ -242,7 +242,7 @@ export const SETS_COMMANDS: readonly CommandSpec[] = [
     since: '2.8.0',
     summary: 'Incrementally iterate Set elements',
     complexity:
-      'O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor to return back to 0. N is the number of elements inside the collection..',
+      'O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor to return back to 0. N is the number of elements inside the collection.',
     syntax: 'key cursor [MATCH pattern] [COUNT count]',
     order: 'read',
   },

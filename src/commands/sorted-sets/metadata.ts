@@ -4,7 +4,7 @@ import { isWord } from '../core/arguments.ts';
 import type { CommandSpec } from '../core/command.ts';
 import { argumentAfterKeys } from '../core/key-specs.ts';
 
-const inOneSlot = 'The keys must lie in one slot: give them a common `{tag}`.';
+const inOneSlot = 'The keys must be in one slot: give them a common `{tag}`.';
 
 /** ZADD with the INCR option emits the event of ZINCRBY. The options precede the first score. */
 function zaddEvent(args: readonly Uint8Array[]): string {
@@ -30,7 +30,7 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
       'key [condition=NX|XX] [comparison=GT|LT] [change=CH] [increment=INCR] (data=score:double member)...',
     order: 'update',
     event: zaddEvent,
-    differs: 'Scores are decimal, here and in all commands of sorted sets: hexadecimal (`0x10`) is refused.',
+    differs: 'All sorted-set commands reject hexadecimal scores (`0x10`).',
   },
   {
     name: 'zincrby',
@@ -351,7 +351,7 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key [options=count [WITHSCORES]]',
     order: 'read',
     differs:
-      'With a count below 0 it answers at most 1,048,576 members, of 16 MiB together; more is `out of range`.',
+      'With a negative count the reply is limited to 1,048,576 members and 16 MiB; a larger one fails with `out of range`.',
   },
   {
     name: 'zunion',
@@ -469,7 +469,7 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
     since: '2.8.0',
     summary: 'Incrementally iterate sorted sets elements and associated scores',
     complexity:
-      'O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor to return back to 0. N is the number of elements inside the collection..',
+      'O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor to return back to 0. N is the number of elements inside the collection.',
     syntax: 'key cursor [MATCH pattern] [COUNT count]',
     order: 'read',
   },

@@ -42,7 +42,8 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(1)',
         syntax: 'key [full-block=(FULL) [COUNT count]]',
         order: 'read',
-        differs: '`radix-tree-keys` and `radix-tree-nodes` tell nothing of its size: there is no such tree.',
+        differs:
+          '`radix-tree-keys` and `radix-tree-nodes` are placeholders: streams are not stored in a radix tree.',
       },
       {
         name: 'groups',
@@ -109,7 +110,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     summary:
       'Return never seen elements in multiple streams, with IDs greater than the ones reported by the caller for each stream. Can block',
     complexity:
-      'For each stream mentioned: O(N) with N being the number of elements being returned, it means that XREAD-ing with a fixed COUNT is O(1). Note that when the BLOCK option is used, XADD will pay O(M) time in order to serve the M clients blocked on the stream getting new data',
+      'For each stream mentioned: O(N) with N being the number of elements being returned, it means that XREAD-ing with a fixed COUNT is O(1)',
     syntax: '[COUNT count] [BLOCK milliseconds] (streams=STREAMS key... id...)',
     order: 'read',
   },
@@ -129,7 +130,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
       'key group consumer min-idle-time id... [IDLE ms:integer] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]',
     order: 'update',
     event: null,
-    differs: '`RETRYCOUNT` over 2^48 - 1 becomes that.',
+    differs: '`RETRYCOUNT` is clamped to 2^48 - 1.',
   },
   {
     name: 'xautoclaim',
@@ -248,13 +249,13 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     summary:
       'Return new entries from a stream using a consumer group, or access the history of the pending entries for a given consumer. Can block',
     complexity:
-      'For each stream mentioned: O(M) with M being the number of elements returned. If M is constant (e.g. always asking for the first 10 elements with COUNT), you can consider it O(1). On the other side when XREADGROUP blocks, XADD will pay the O(N) time in order to serve the N clients blocked on the stream getting new data',
+      'For each stream mentioned: O(M) with M being the number of elements returned. If M is constant (e.g. always asking for the first 10 elements with COUNT), you can consider it O(1)',
     syntax:
       '(group-block=GROUP group consumer) [COUNT count] [BLOCK milliseconds] [NOACK] (streams=STREAMS key... id...)',
     order: 'update',
     event: null,
     differs:
-      'The streams must lie in one slot. A group or consumer may be named `STREAMS` only where `GROUP` is the first option.',
+      'The streams must be in one slot. A group or consumer may be named `STREAMS` only if `GROUP` is the first option.',
   },
   {
     name: 'xrange',
@@ -280,12 +281,11 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     group: 'stream',
     since: '5.0.0',
     summary: "Trims the stream to (approximately if '~' is passed) a certain size",
-    complexity:
-      'O(N), with N being the number of evicted entries. Constant times are very small however, since entries are organized in macro nodes containing multiple entries that can be released with a single deallocation',
+    complexity: 'O(N), with N being the number of evicted entries',
     syntax:
       'key (trim=(strategy=MAXLEN|MINID) [operator=(equal==)|(approximately=~)] threshold [LIMIT count])',
     order: 'update',
-    differs: 'With `~` it removes as many entries as without, up to `LIMIT`.',
+    differs: 'Trimming with `~` is exact, up to `LIMIT` entries.',
   },
   {
     name: 'xsetid',
@@ -299,7 +299,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: 'key last-id [ENTRIESADDED entries-added:integer] [MAXDELETEDID max-deleted-id]',
     order: 'update',
-    differs: '`ENTRIESADDED` over 2^48 - 1 becomes that.',
+    differs: '`ENTRIESADDED` is clamped to 2^48 - 1.',
   },
   {
     name: 'xadd',
@@ -316,7 +316,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'key [NOMKSTREAM] [trim=(strategy=MAXLEN|MINID) [operator=(equal==)|(approximately=~)] threshold [LIMIT count]] (id-selector=(auto-id=*)|id) (data=field value)...',
     order: 'update',
-    differs: 'With `~` it removes as many entries as without, up to `LIMIT`.',
+    differs: 'Trimming with `~` is exact, up to `LIMIT` entries.',
   },
   {
     name: 'xrevrange',

@@ -14,7 +14,7 @@ const errorKind = errorReply('ERR The specified keys must contain string values'
 const errorBoth = errorReply('ERR If you want both the length and indexes, please just use IDX.');
 const cellsMax = 32 * 1024 * 1024;
 const errorTooLong = errorReply(
-  `ERR the strings are too long for LCS: their lengths may multiply to ${cellsMax}, 5792 each`,
+  `ERR the strings are too long for LCS: the product of their lengths must be below ${cellsMax} (5791 bytes each)`,
 );
 const noBytes = new Uint8Array(0);
 

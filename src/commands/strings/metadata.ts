@@ -35,7 +35,7 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
       'key value [condition=NX|XX] [GET] [expiration=EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]',
     order: 'plain-write',
     differs:
-      'A time of expiry after the year 10889 becomes that moment. With `NX`, `XX`, `GET` or `KEEPTTL` it is a read-modify-write, else a blind write.',
+      'Expiry times are clamped to the year 10889. With `NX`, `XX`, `GET` or `KEEPTTL` it is a read-modify-write; otherwise it is a blind write.',
   },
   {
     name: 'setnx',
@@ -62,7 +62,7 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: 'key seconds value',
     order: 'write',
-    differs: 'A time of expiry after the year 10889 becomes that moment.',
+    differs: 'Expiry times are clamped to the year 10889.',
   },
   {
     name: 'psetex',
@@ -76,7 +76,7 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: 'key milliseconds value',
     order: 'write',
-    differs: 'A time of expiry after the year 10889 becomes that moment.',
+    differs: 'Expiry times are clamped to the year 10889.',
   },
   {
     name: 'getex',
@@ -91,7 +91,7 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'key [expiration=EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST]',
     order: 'update',
-    differs: 'A time of expiry after the year 10889 becomes that moment.',
+    differs: 'Expiry times are clamped to the year 10889.',
   },
   {
     name: 'getdel',
@@ -133,7 +133,7 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key...',
     order: 'read',
     differs:
-      'Keys of one slot are read as a snapshot ([limits](transactions.md#commands-of-several-keys)); different slots are read independently. If one key cannot be read, the error is the answer to the whole.',
+      'Keys in one slot are read as a snapshot ([limits](../coding/transactions.md#multi-key-commands)); different slots are read independently. If one key cannot be read, the whole command fails.',
   },
   {
     name: 'mset',
@@ -149,7 +149,7 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     syntax: '(data=key value)...',
     order: 'write',
     differs:
-      'Keys of one slot are written atomically ([limits](transactions.md#commands-of-several-keys)); others may see one slot before another. A pair over the limit is refused before anything is written; if only some keys fail the answer is `UNKNOWN`.',
+      'Keys in one slot are written atomically ([limits](../coding/transactions.md#multi-key-commands)); different slots are written independently, so a reader may see a partial result. An oversized key-value pair is rejected before anything is written. If only some keys fail, the reply is `UNKNOWN`.',
   },
   {
     name: 'msetnx',
@@ -164,7 +164,7 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     syntax: '(data=key value)...',
     order: 'update',
     differs:
-      'Atomic within a slot. Across slots it is not: if no key is there, each is set only if it is not there; if another client was quicker with one of them, those set are deleted again, if unchanged, and the answer is 0. In between others see some of them.',
+      'Atomic within a slot. Across slots it is not atomic: if none of the keys exists, each is set with `NX`. If another client sets one of them first, the keys already set are deleted again unless they have changed, and the reply is 0. Readers may see the intermediate state.',
   },
   {
     name: 'strlen',
@@ -188,10 +188,10 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     group: 'string',
     since: '2.0.0',
     summary: 'Append a value to a key',
-    complexity: 'O(N) where N is the length of the new value',
+    complexity: 'O(N) where N is the length of the resulting string',
     syntax: 'key value',
     order: 'update',
-    differs: 'The result is bound by the pair limit, far below 512 MB.',
+    differs: 'The result is subject to the size limit of a key-value pair, which is far below 512 MB.',
   },
   {
     name: 'getrange',
@@ -228,10 +228,10 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     group: 'string',
     since: '2.2.0',
     summary: 'Overwrite part of a string at key starting at the specified offset',
-    complexity: 'O(N) where N is the length of the new value',
+    complexity: 'O(N) where N is the length of the resulting string',
     syntax: 'key offset value',
     order: 'update',
-    differs: 'The result is bound by the pair limit, far below 512 MB.',
+    differs: 'The result is subject to the size limit of a key-value pair, which is far below 512 MB.',
   },
   {
     name: 'incr',
@@ -298,7 +298,7 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key increment:double',
     order: 'update',
     differs:
-      'Computed as Redis does on x86 (80-bit long double) on every machine. Hexadecimal numbers are refused.',
+      'Uses the arithmetic of Redis on x86 (80-bit long double) on every platform. Hexadecimal numbers are rejected.',
   },
   {
     name: 'lcs',
@@ -313,6 +313,6 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key1:key key2:key [LEN] [IDX] [min-match-len=MINMATCHLEN len:integer] [WITHMATCHLEN]',
     order: 'read',
     differs:
-      'The lengths of the strings may multiply to 33,554,432 (5,792 each): a node answers nobody while it compares them.',
+      'The product of the two lengths is limited to about 33.5 million (5,791 bytes each), because the comparison blocks the node.',
   },
 ];

@@ -106,7 +106,7 @@ describe('a database', () => {
       get a → +QUEUED|
       exec → *2|+OK|$1|2|
       multi → +OK|
-      select 5 → -ERR a transaction is of one database: SELECT it before MULTI; nothing of the transaction will be done|
+      select 5 → -ERR a transaction cannot change the database: use SELECT before MULTI; EXEC will discard the transaction|
       exec → -EXECABORT Transaction discarded because of previous errors.|
       get a → $1|2|
       select 5 → +OK|

@@ -82,7 +82,7 @@ describe('the dispatcher', () => {
     node.failures.push(undefined, unreachable);
     assert.match(
       client.ask('mset a 1 b 2'),
-      /^-UNKNOWN 1 of 2 keys are done, the others are not, or may be: 1 of 2 replicas reached/,
+      /^-UNKNOWN 1 of 2 keys were applied, the others may or may not be: 1 of 2 replicas reached/,
     );
     node.failures.push(unreachable);
     assert.match(client.ask('mset a 1 b 2'), /^-TRYAGAIN .*nothing was written/);
