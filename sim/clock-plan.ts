@@ -2,7 +2,7 @@
 
 import type { Prng } from '../src/base/prng.ts';
 import { hasWildClocks, type PlanFault } from './faults.ts';
-import type { Plan, PlanOp } from './plan.ts';
+import type { Plan, PlanOp } from './plan-types.ts';
 
 const dayMs = 86_400_000;
 

@@ -2,40 +2,12 @@
 
 import type { Prng } from '../src/base/prng.ts';
 import type { PartLimits } from '../src/rows/parts.ts';
-import type { PlanOp } from './plan.ts';
+import type { CollectionRequest, Deed, PlanOp } from './plan-types.ts';
+
+export type { CollectionRequest, Deed };
 
 export const FAMILIES = ['hash', 'set', 'sorted', 'list', 'stream'] as const;
 export type Family = (typeof FAMILIES)[number];
-
-/**
- * What a client does to a collection. `take`: it pops, and of a stream it is given what its group has not read. `remove` trims a stream.
- * `clear` is DEL. `drain` gives all that a group was given or is to be given. `again` adds to a set or sorted set the very element that an
- * earlier request added, whether it is still there or not.
- */
-export type Deed =
-  | 'read'
-  | 'add'
-  | 'add-first'
-  | 'again'
-  | 'remove'
-  | 'take'
-  | 'take-last'
-  | 'clear'
-  | 'expire'
-  | 'drain';
-
-/** A request on a collection, as the plan has it. */
-export interface CollectionRequest {
-  readonly deed: Deed;
-  /** The field or member of a hash or sorted set. */
-  readonly name: string;
-  /** Of a removal from a set or list, and of `again`: which of the elements added so far, modulo their number. */
-  readonly choice: number;
-  /** It reads all before it changes something, in one transaction; a read is one itself. */
-  readonly looks: boolean;
-  /** For `expire`. */
-  readonly ttlMs: number;
-}
 
 /** What collections are drawn from; hunts for planted bugs narrow it. */
 export interface CollectionBias {

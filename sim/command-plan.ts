@@ -1,7 +1,7 @@
 /** How the clients of ordinary plans vary their commands: deletes, expiry, keys of one slot, explicit policies, pipelines. */
 
 import type { Prng } from '../src/base/prng.ts';
-import type { Plan, PlanOp } from './plan.ts';
+import type { Plan, PlanOp } from './plan-types.ts';
 
 /** Requests in time order. The sort is stable, so a pipeline keeps its order. */
 export function inTimeOrder(ops: readonly PlanOp[]): PlanOp[] {

@@ -10,7 +10,7 @@ import type { Prng } from '../src/base/prng.ts';
 import { type CollectionBias, drawCollectionOps, FAMILIES } from './collection-plan.ts';
 import { inTimeOrder } from './command-plan.ts';
 import type { PlanFault } from './faults.ts';
-import type { Plan } from './plan.ts';
+import type { Plan } from './plan-types.ts';
 
 /** Virtual time passes at no cost while no process runs. */
 const outageMs = 15 * 60_000;

@@ -6,14 +6,7 @@
 import type { Prng } from '../src/base/prng.ts';
 import { inTimeOrder } from './command-plan.ts';
 import type { PlanFault } from './faults.ts';
-import type { Plan, PlanOp } from './plan.ts';
-
-export interface NotificationsPlan {
-  /** `notify-keyspace-events` of every node. */
-  readonly events: string;
-  /** The node to which a subscriber is connected. */
-  readonly subscriber: number;
-}
+import type { Plan, PlanOp } from './plan-types.ts';
 
 /** A blind renewal comes at least so long after its session was opened, milliseconds: more than any two clocks differ. */
 export const RENEWAL_GAP_MS = 500;

@@ -516,7 +516,7 @@ export interface Verdict {
 
 /** Carries out a plan by nodes with a planted bug. */
 export async function runnerWithBug(bug: string): Promise<typeof runPlan> {
-  const broken = await loadWithBug<typeof import('./run.ts')>(bug, 'sim/run.ts');
+  const broken = await loadWithBug<{ runPlan: typeof runPlan }>(bug, 'sim/run.ts');
   return broken.runPlan;
 }
 
