@@ -1,6 +1,6 @@
 /**
- * What may import what, as data (drawn in ARCHITECTURE.md). Whoever adds a folder under `src/`, or a room under
- * `src/node/`, adds its line here.
+ * The permitted dependencies between folders (see ARCHITECTURE.md). A new folder under `src/`, or a new module under
+ * `src/node/`, needs an entry here. The rules on purity, settings and import cycles are in `biome.json`.
  */
 
 /** Layer of each folder under `src/`: a file imports only strictly lower layers or its own folder. */
@@ -29,8 +29,8 @@ export const LAYERS: ReadonlyMap<string, number> = new Map([
   ['main', 7],
 ]);
 
-/** Rooms of a folder, in order: a file in one imports only its own room and those before it. */
-export const ROOMS: ReadonlyMap<string, readonly string[]> = new Map([
+/** The modules of a folder, in order: a module imports only from itself and from earlier modules. */
+export const MODULES: ReadonlyMap<string, readonly string[]> = new Map([
   [
     'node',
     [
@@ -57,27 +57,29 @@ export const ROOMS: ReadonlyMap<string, readonly string[]> = new Map([
   ],
 ]);
 
-/** Layers up to this one are pure and synchronous. */
+/** Layers up to this one are pure and synchronous; `biome.json` enforces that. */
 export const LAYER_PURE_MAX = 5;
 
-/** The layer that alone reads the command line and the environment. */
+/** The only layer that reads the command line and the environment. */
 export const LAYER_MAIN = 7;
 
-/** Folders beside `src/`: the highest layer of `src/` they see, and which of each other. */
+/** What a top-level folder other than `src/` may import. */
 export interface OutsideFolder {
+  /** The highest layer of `src/`. */
   readonly layerMax: number;
+  /** Other top-level folders. */
   readonly folders: readonly string[];
-  /** Of these layers only these files and folders (`src/base/`); all of them when left out. */
+  /** If present, restricts the imports from `src/` to these files and folders (`src/base/`). */
   readonly sources?: readonly string[];
-  /** Below it: what is run and not copied, whose imports are its own affair. */
-  readonly laboratories?: readonly string[];
-  /** Modules of Node.js and packages it may import, and the file or folder (`page/`) that may; any when left out. */
-  readonly modules?: ReadonlyMap<string, string>;
+  /** Subfolders whose imports are not checked, because readers run their code and do not copy it. */
+  readonly exempt?: readonly string[];
+  /** If present, the only permitted packages and Node.js modules, each with the file or folder that may import it. */
+  readonly packages?: ReadonlyMap<string, string>;
 }
 
 /**
- * The client shares bytes, the protocol codec and the slots with a node, never the node itself; it is small,
- * has no dependencies, and one file of it knows TCP.
+ * The client shares only byte helpers, the RESP codec and slot hashing with the server. It has no dependencies,
+ * and only one of its files uses TCP.
  */
 export const OUTSIDE_FOLDERS: ReadonlyMap<string, OutsideFolder> = new Map([
   [
@@ -86,13 +88,13 @@ export const OUTSIDE_FOLDERS: ReadonlyMap<string, OutsideFolder> = new Map([
       layerMax: 1,
       folders: [],
       sources: ['src/base/', 'src/resp/', 'src/ring/databases.ts', 'src/ring/slots.ts'],
-      modules: new Map([
+      packages: new Map([
         ['node:net', 'client/socket.ts'],
         ['node:tls', 'client/socket.ts'],
       ]),
     },
   ],
-  // The page runs in browsers. Of the node it shares what src/http/page/files.ts serves; of the rest it knows types only.
+  // The page runs in browsers. It imports the server code that src/http/page/files.ts serves, and otherwise only types.
   [
     'page',
     {
@@ -108,7 +110,7 @@ export const OUTSIDE_FOLDERS: ReadonlyMap<string, OutsideFolder> = new Map([
         'src/http/repair.ts',
         'src/main/process/cluster-overview.ts',
       ],
-      modules: new Map([
+      packages: new Map([
         ['preact', 'page/'],
         ['preact/hooks', 'page/'],
         ['htm/preact', 'page/'],
@@ -116,74 +118,16 @@ export const OUTSIDE_FOLDERS: ReadonlyMap<string, OutsideFolder> = new Map([
       ]),
     },
   ],
-  // An embedded node is a composition root like src/main, and speaks to programs as the client does.
+  // An embedded node is a composition root like src/main, and offers applications the client's API.
   ['embed', { layerMax: LAYER_MAIN, folders: ['client'] }],
-  // Examples use the package as it is exported, and nothing behind that: what a reader copies must run there too.
+  // Examples use only the public API, so that code copied from them runs in an application.
   [
     'examples',
     {
       layerMax: LAYER_MAIN,
       folders: ['client', 'embed'],
       sources: [],
-      laboratories: ['examples/consistency/'],
+      exempt: ['examples/consistency/'],
     },
   ],
 ]);
-
-/** npm packages that layers 0 to 5 may import: those that do no IO and read no clock. None so far. */
-export const PURE_PACKAGES: ReadonlySet<string> = new Set<string>();
-
-/** Names that bring in time, randomness, timers, environment or IO, and what to use instead. */
-export const AMBIENT: ReadonlyMap<string, string> = new Map([
-  ...each('Date performance Temporal', 'take `now` as an argument, or the Clock port'),
-  ...each('crypto', 'use the Random port'),
-  ...each(
-    'setTimeout setInterval setImmediate clearTimeout clearInterval clearImmediate queueMicrotask MessageChannel AbortSignal',
-    'let the driver call `tick`, or use the Turn port',
-  ),
-  ...each('WeakRef FinalizationRegistry', 'do not depend on when garbage is collected'),
-  ...each('process navigator __dirname __filename', 'take it as an option from src/main'),
-  ...each('Buffer', 'use Uint8Array and src/base/bytes.ts'),
-  ...each('console', 'use the Log port'),
-  ...each(
-    'fetch XMLHttpRequest WebSocket EventSource BroadcastChannel Worker localStorage sessionStorage indexedDB',
-    'move it to src/adapters behind a port',
-  ),
-  ...each('globalThis global require eval', 'name what you need and import it'),
-  ...each('Intl', 'compare and format without a locale'),
-]);
-
-/** Members that read the machine's locale: two nodes would differ. */
-export const AMBIENT_MEMBERS: ReadonlySet<string> = new Set([
-  'localeCompare',
-  'toLocaleString',
-  'toLocaleDateString',
-  'toLocaleTimeString',
-  'toLocaleUpperCase',
-  'toLocaleLowerCase',
-]);
-
-/** Words of asynchronous code. */
-export const ASYNCHRONOUS: ReadonlySet<string> = new Set([
-  'async',
-  'await',
-  'Promise',
-  'PromiseLike',
-  'AsyncIterable',
-  'AsyncIterator',
-  'AsyncIterableIterator',
-  'AsyncGenerator',
-  'AsyncDisposable',
-]);
-
-/** Lengths in lines: above these a warning. */
-export interface LengthLimits {
-  readonly fileLines: number;
-  readonly functionLines: number;
-}
-
-export const LENGTH_LIMITS_DEFAULT: LengthLimits = { fileLines: 500, functionLines: 70 };
-
-function each(names: string, advice: string): [string, string][] {
-  return names.split(' ').map((name) => [name, advice]);
-}

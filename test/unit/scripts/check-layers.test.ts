@@ -1,313 +1,337 @@
 /**
- * The layer checker catches what it is there for. One fixture tree a rule breaks exactly that rule, the
- * project itself breaks none, and short sources try what could fool a reader of text: comments, strings,
- * templates, regular expressions.
+ * The architecture rules, tested by feeding violations to the two tools that enforce them: Biome, with the project's
+ * own configuration, and the layer checker.
  */
 
-// biome-ignore-all lint/suspicious/noTemplateCurlyInString: these are source texts
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: these strings are source code
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { readdirSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { test } from 'node:test';
-import { checkTree, type Finding, formatFinding, readTree } from '../../../scripts/layers/check.ts';
-import { AMBIENT, ASYNCHRONOUS } from '../../../scripts/layers/rules.ts';
-import { tokenize } from '../../../scripts/layers/tokens.ts';
+import { after, before, describe, test } from 'node:test';
+import { checkTree, formatFinding, readTree } from '../../../scripts/layers/check.ts';
+import { LAYER_MAIN, LAYER_PURE_MAX, LAYERS } from '../../../scripts/layers/rules.ts';
 
 const projectRoot = path.join(import.meta.dirname, '../../..');
-const fixtures = path.join(projectRoot, 'test/fixtures/layers');
 
-/** The line of each fixture on which its rule is broken. */
-const broken: Readonly<Record<string, string>> = {
-  'unknown-folder': 'src/attic/trunk.ts:1',
-  unreadable: 'src/base/open.ts:2',
-  layer: 'src/base/upward.ts:2',
-  room: 'src/node/peers/link.ts:2',
-  cycle: 'src/ring/egg.ts:2',
-  unresolved: 'src/base/lost.ts:2',
-  'pure-import': 'src/base/reader.ts:2',
-  'pure-ambient': 'src/coordinator/clock.ts:3',
-  synchronous: 'src/node/later.ts:2',
-  settings: 'src/adapters/port.ts:2',
-  'doc-comment': 'src/base/silent.ts:1',
-  'file-length': 'src/base/long.ts:1',
-  'function-length': 'src/base/long.ts:2',
-};
-
-/** Findings in one file of `src/<folder>/`, which already opens as it should. */
-function check(folder: string, source: string): Finding[] {
-  return checkTree(new Map([[`src/${folder}/it.ts`, `/** A file. */ ${source}\n`]]));
-}
-
-function rulesOf(findings: readonly Finding[]): string[] {
-  return [...new Set(findings.map((finding) => finding.rule))].sort();
-}
-
-test('each fixture breaks exactly its rule, where it says', () => {
-  const trees = readdirSync(fixtures).filter((name) => name !== 'clean');
-  assert.deepEqual(trees.sort(), Object.keys(broken).sort(), 'every rule has a fixture');
-  for (const rule of trees) {
-    const findings = checkTree(readTree(path.join(fixtures, rule)));
-    assert.deepEqual(rulesOf(findings), [rule], findings.map(formatFinding).join('\n'));
-    const severity = rule.endsWith('-length') ? 'warning' : 'error';
-    assert.ok(findings.every((finding) => finding.severity === severity));
-    assert.equal(`${findings[0]!.file}:${findings[0]!.line}`, broken[rule]);
-    assert.ok(findings[0]!.message.includes(': '), 'the message says what to do');
+function writeTree(files: Iterable<readonly [string, string]>): string {
+  const root = realpathSync(mkdtempSync(path.join(tmpdir(), 'dure-layers-')));
+  for (const [file, text] of files) {
+    mkdirSync(path.dirname(path.join(root, file)), { recursive: true });
+    writeFileSync(path.join(root, file), text);
   }
-});
+  return root;
+}
 
-test('a tree in order is clean, whatever its comments and strings say', () => {
-  assert.deepEqual(checkTree(readTree(path.join(fixtures, 'clean'))), []);
-});
+describe('architecture rules in biome.json', () => {
+  const files = new Map([
+    ['package.json', '{}'],
+    ['.gitignore', 'node_modules\n'],
+  ]);
+  const architectureRule = /plugin|Restricted|noImportCycles|noSelfImport/;
+  const rejected = new Set<string>();
+  let root = '';
 
-test('this project is in order', () => {
-  const errors = checkTree(readTree(projectRoot)).filter((finding) => finding.severity === 'error');
-  assert.deepEqual(errors.map(formatFinding), []);
-});
-
-test('the command fails on a broken tree, passes a clean one, and refuses a wrong command line', () => {
-  const run = (...args: string[]) =>
-    spawnSync(process.execPath, [path.join(projectRoot, 'scripts/check-layers.ts'), ...args], {
-      encoding: 'utf8',
+  /** Adds source files to the tree, which Biome checks in a single run. Returns their paths. */
+  function add(folder: string, sources: readonly string[]): string[] {
+    return sources.map((source) => {
+      const file = `${folder}/case-${files.size}.ts`;
+      files.set(file, `${source}\n`);
+      return file;
     });
-  const bad = run(path.join(fixtures, 'cycle'));
-  assert.equal(bad.status, 1, bad.stderr);
-  assert.match(
-    bad.stdout,
-    /^src\/ring\/egg\.ts:2: error \[cycle\] .*egg\.ts → .*shell\.ts → .*hen\.ts → .*egg\.ts/,
-  );
-  assert.equal(run(path.join(fixtures, 'clean')).status, 0);
-  assert.equal(run('--file-lines-max', '5').status, 2);
-  assert.equal(run(path.join(fixtures, 'nowhere')).status, 2);
-});
+  }
 
-test('every ambient and asynchronous name is caught in every pure layer, and only there', () => {
-  for (const name of AMBIENT.keys()) {
-    for (const folder of ['base', 'resp', 'rows', 'coordinator', 'node', 'commands']) {
-      assert.deepEqual(rulesOf(check(folder, `use(${name});`)), ['pure-ambient'], `${name} in ${folder}`);
+  function expect(name: string, cases: { rejects: readonly string[]; accepts: readonly string[] }): void {
+    test(name, () => {
+      const describeFile = (file: string): string => `${file}: ${files.get(file)}`;
+      assert.deepEqual(cases.rejects.filter((file) => !rejected.has(file)).map(describeFile), [], 'missed');
+      assert.deepEqual(
+        cases.accepts.filter((file) => rejected.has(file)).map(describeFile),
+        [],
+        'false alarm',
+      );
+    });
+  }
+
+  before(() => {
+    root = writeTree(files);
+    for (const name of ['biome.json', 'scripts/layers']) {
+      cpSync(path.join(projectRoot, name), path.join(root, name), { recursive: true });
     }
-    assert.deepEqual(check('adapters', `use(${name});`), [], name);
-    assert.deepEqual(check('node', `use(x.${name}, x?.${name}, { ${name}: 1 });`), [], name);
-  }
-  for (const name of ASYNCHRONOUS) {
-    assert.deepEqual(rulesOf(check('commands', `let x: ${name};`)), ['synchronous'], name);
-    assert.deepEqual(check('http', `let x: ${name};`), [], name);
-  }
-});
+    const biome = path.join(projectRoot, 'node_modules/@biomejs/biome/bin/biome');
+    const { stdout, stderr } = spawnSync(
+      process.execPath,
+      [biome, 'lint', '--reporter=github', '--max-diagnostics=none', '.'],
+      { cwd: root, encoding: 'utf8' },
+    );
+    for (const [, rule, file] of stdout.matchAll(/^::error title=([^,]+),file=([^,]+),/gm)) {
+      if (architectureRule.test(rule!)) rejected.add(path.relative(root, path.resolve(root, file!)));
+    }
+    assert.ok(rejected.size > 0, stderr);
+  });
+  after(() => rmSync(root, { recursive: true, force: true }));
 
-test('ways around purity are closed', () => {
-  const ambient = [
-    'Math.random();',
-    "Math['random']();",
-    'const { random } = Math;',
-    'type Moment = Date;',
-    'const text = `${a}${`b ${Date.now()} `} c`;',
-    'const at = import.meta.url;',
-    'const y = \\u0044ate;',
-    'const y = D\\u{61}te;',
-    'const half = x / Date / y;',
-    'const { process } = scope;',
-    'a.localeCompare(b);',
-    'c ? Date : 1;',
-  ];
-  for (const source of ambient) assert.deepEqual(rulesOf(check('rows', source)), ['pure-ambient'], source);
-  const asynchronous = [
-    'p.then(f);',
-    'const f = async () => 1;',
-    'for await (const x of y) f(x);',
-    'p?.then (f);',
-  ];
-  for (const source of asynchronous)
-    assert.deepEqual(rulesOf(check('rows', source)), ['synchronous'], source);
-  const imports = [
+  const foldersWhere = (holds: (layer: number) => boolean): string[] =>
+    [...LAYERS].filter(([, layer]) => holds(layer)).map(([folder]) => `src/${folder}`);
+  const impure = ['Date.now();', 'await x;', "import 'node:fs';"];
+  expect('exactly layers 0 to 5 are pure', {
+    rejects: foldersWhere((layer) => layer <= LAYER_PURE_MAX).flatMap((folder) => add(folder, impure)),
+    accepts: foldersWhere((layer) => layer > LAYER_PURE_MAX).flatMap((folder) => add(folder, impure)),
+  });
+
+  const globals =
+    `Date performance Temporal crypto setTimeout setInterval setImmediate clearTimeout clearInterval
+    clearImmediate queueMicrotask MessageChannel AbortSignal WeakRef FinalizationRegistry process navigator __dirname
+    __filename Buffer console fetch XMLHttpRequest WebSocket EventSource BroadcastChannel Worker localStorage
+    sessionStorage indexedDB globalThis global require eval Intl Promise PromiseLike AsyncIterable AsyncIterator
+    AsyncIterableIterator AsyncGenerator AsyncDisposable`.split(/\s+/);
+  const localeMethods = `localeCompare toLocaleString toLocaleDateString toLocaleTimeString toLocaleUpperCase
+    toLocaleLowerCase`.split(/\s+/);
+  expect('pure layers use no clock, randomness, timer, environment, locale or I/O', {
+    rejects: add('src/rows', [
+      ...globals.flatMap((name) => [`use(${name});`, `let x: ${name};`]),
+      ...localeMethods.map((name) => `a.${name}(b);`),
+      'Math.random();',
+      "Math['random']();",
+      'Math[name]();',
+      'const { random } = Math;',
+      'const m = Math;',
+      'const text = `${a}${`b ${Date.now()} `} c`;',
+      'const at = import.meta.url;',
+      'const y = \\u0044ate;',
+      'const y = D\\u{61}te;',
+    ]),
+    accepts: add('src/rows', [
+      ...globals.map((name) => `use(x.${name}, x?.${name}, { ${name}: 1 });`),
+      '// Date.now()',
+      "const a = 'Date \\u0044', b = /Date/, c = `Date`;",
+      'interface A { Date: number; readonly process?: string }',
+      'Math.max(Math.floor(a), Math.PI);',
+    ]),
+  });
+
+  expect('pure layers are synchronous', {
+    rejects: add('src/node', [
+      'p.then(f);',
+      'p?.then(f);',
+      'await p;',
+      'for await (const x of y) f(x);',
+      'for await (const x of y) {\n  f(x);\n}',
+      'await using x = y;',
+      "import('./x.ts');",
+      'const f = async () => 1;',
+      'const f = async function () {};',
+      '/** Doc. */\nasync function* f() {}',
+      'export async function f() {}',
+      'export default async function () {}',
+      'const o = { async f() {} };',
+      'class A {\n  /** Doc. */\n  private static async f() {}\n}',
+    ]),
+    accepts: add('src/node', [
+      '/* await */ x.await(); x.async(); const then = 1; then(x);',
+      'for (const x of y) f(x);',
+      'class A { #await() {} asyncThing() {} }',
+      "const f = () => 'async';",
+    ]),
+  });
+
+  const packageImports = [
     "import 'fs';",
     "import fs from 'node:fs';",
     "import type { Stats } from 'node:fs';",
     "export * from 'node:os';",
     "export * as os from 'os';",
-    "export { pid } from 'process';",
+    "export { open } from 'node:fs/promises';",
     "import zod, { type ZodError } from 'zod';",
     "import x from '@scope/name/deep';",
     "let x: import('node:fs').Stats;",
   ];
-  for (const source of imports) {
-    assert.ok(rulesOf(check('rows', source)).includes('pure-import'), source);
-    assert.deepEqual(
-      check('adapters', source).filter(({ rule }) => rule !== 'settings'),
-      [],
-      source,
-    );
-  }
-  assert.deepEqual(rulesOf(check('adapters', 'import(name);')), ['unresolved']);
-});
+  expect('pure layers import no packages or Node.js modules', {
+    rejects: add('src/rows', packageImports),
+    accepts: [...add('src/adapters', packageImports), ...add('src/rows', ["import '../../src/base/x.ts';"])],
+  });
 
-test('what only looks like a forbidden word is let through', () => {
-  const fine = [
-    '// Date.now()',
-    '/* await */',
-    "const a = 'Date', b = \"it's Date\", c = 'it\\'s Date';",
-    'const a = `Date \\` \\${Date} ${1}`;',
-    'const a = /Date[/]Date/g, b = !/"Date/.test(x), c = x / y, d = "Date";',
-    'if (x) /Date"/.test(x);',
-    'const a = (x + y) / 2, b = "Date" + z / 3;',
-    'const a = x! / 2, b = "Date", c = y++ / 2;',
-    'interface A { Date: number; readonly process?: string }',
-    'const dated = updated, awaiting = 1, asyncThing = 2;',
-    'x.await(); x.async(); const then = 1; then(x);',
-  ];
-  for (const source of fine) {
-    const findings = check('rows', source).filter(({ rule }) => rule !== 'unresolved');
-    assert.deepEqual(findings, [], source);
-  }
-});
-
-test('imports go down or stay at home', () => {
-  const files = (from: string, to: string): Finding[] => {
-    const specifier = path.posix.relative(path.posix.dirname(from), to);
-    const written = specifier.startsWith('.') ? specifier : `./${specifier}`;
-    return checkTree(
-      new Map([
-        [from, `/** From. */ import { x } from '${written}';\n`],
-        [to, '/** To. */ export const x = 1;\n'],
-      ]),
-    );
-  };
-  const allowed = [
-    ['src/rows/a.ts', 'src/rows/b.ts'],
-    ['src/rows/deep/a.ts', 'src/rows/b.ts'],
-    ['src/main/a.ts', 'src/base/b.ts'],
-    ['src/node/a.ts', 'src/coordinator/b.ts'],
-    ['client/a.ts', 'src/resp/b.ts'],
-    ['client/a.ts', 'src/ring/slots.ts'],
-    ['examples/a.ts', 'client/b.ts'],
-    ['examples/consistency/a.ts', 'src/node/b.ts'],
-  ];
-  for (const [from, to] of allowed) assert.deepEqual(files(from!, to!), [], `${from} → ${to}`);
-  const refused = [
-    ['src/rows/a.ts', 'src/wire/b.ts'],
-    ['src/resp/a.ts', 'src/ring/b.ts'],
-    ['src/base/a.ts', 'src/main/b.ts'],
-    ['src/server/a.ts', 'src/http/b.ts'],
-    ['src/main/a.ts', 'client/b.ts'],
-    ['client/a.ts', 'src/node/b.ts'],
-    ['client/a.ts', 'src/ring/placement.ts'],
-    ['client/a.ts', 'src/ports/clock.ts'],
-    ['examples/a.ts', 'src/resp/b.ts'],
-  ];
-  for (const [from, to] of refused)
-    assert.deepEqual(rulesOf(files(from!, to!)), ['layer'], `${from} → ${to}`);
-  assert.deepEqual(rulesOf(check('main', "import x from '../../test/x.ts';")), ['layer']);
-  assert.deepEqual(rulesOf(check('main', "import x from '../../../elsewhere.ts';")), ['layer']);
-  const direct = checkTree(new Map([['src/index.ts', '/** A file. */\n']]));
-  assert.deepEqual(rulesOf(direct), ['unknown-folder']);
-});
-
-test('the client has no packages, and TCP in one file', () => {
-  const inClient = (file: string, specifier: string): Finding[] =>
-    checkTree(new Map([[file, `/** It. */ import { x } from '${specifier}';\n`]]));
-  assert.deepEqual(inClient('client/socket.ts', 'node:net'), []);
-  for (const [file, specifier] of [
-    ['client/engine.ts', 'node:net'],
-    ['client/socket.ts', 'node:fs'],
-    ['client/codec.ts', 'zod'],
-  ] as const) {
-    assert.deepEqual(rulesOf(inClient(file, specifier)), ['layer'], `${file} → ${specifier}`);
-  }
-});
-
-test('only src/main reads the command line and the environment', () => {
-  const readers = [
-    'const x = process.env.X;',
+  const settingsReads = [
+    ...['argv', 'argv0', 'env', 'execArgv', 'loadEnvFile'].map((name) => `use(process.${name});`),
     'const x = process?.argv[2];',
     "const x = process['env'];",
+    'const x = process[name];',
     'const { env } = process;',
+    'const p = process;',
+    'p = process;',
     'const x = globalThis.process.env;',
     "import { argv } from 'node:process';",
+    "import { argv } from 'process';",
     "import { parseArgs } from 'node:util';",
   ];
-  for (const source of readers) {
-    assert.deepEqual(rulesOf(check('server', source)), ['settings'], source);
-    assert.deepEqual(check('main', source), [], source);
-  }
-  assert.deepEqual(check('server', 'process.pid; process.memoryUsage();'), []);
-  const embedded = new Map([
-    ['embed/x.ts', '/** An embedded node is a guest. */\nconst x = process.env.X;\n'],
-  ]);
-  assert.deepEqual(rulesOf(checkTree(embedded)), ['settings']);
-});
-
-test('lengths warn, and fail nothing', () => {
-  const severities = (lines: number, source: (lines: number) => string): string[] =>
-    checkTree(new Map([['src/base/it.ts', source(lines)]])).map(
-      ({ rule, severity }) => `${rule} ${severity}`,
-    );
-  const file = (lines: number): string => `/** A file. */\n${'f();\n'.repeat(lines - 1)}`;
-  assert.deepEqual(severities(500, file), []);
-  assert.deepEqual(severities(501, file), ['file-length warning']);
-  assert.deepEqual(severities(5000, file), ['file-length warning']);
-  const heads = [
-    'function it(a: number): number {',
-    'function it<T extends { a: 1 }>(a: T): { b: () => void } | Map<string, { c: 1 }> {',
-    'class A { it(a = {}): asserts a is { b: 1 } {',
-    'const it = (a: number): number => {',
-    'const it = function () {',
-    'class A { constructor() {',
-    'class A { get it(): () => void {',
-  ];
-  for (const head of heads) {
-    const body = (lines: number): string =>
-      `/** A file. */\n${head}\n${'f();\n'.repeat(lines - 2)}}${head.startsWith('class') ? '}' : ''}\n`;
-    assert.deepEqual(severities(70, body), [], head);
-    assert.deepEqual(severities(71, body), ['function-length warning'], head);
-    assert.deepEqual(severities(400, body), ['function-length warning'], head);
-  }
-  const blocks = [
-    'class A {',
-    'const a = {',
-    'const a = c ? f(a) : {',
-    'type A = {',
-    'if (f(a)) {',
-    'for (;;) {',
-  ];
-  for (const head of blocks) {
-    const body = (lines: number): string => `/** A file. */\n${head}\n${'\n'.repeat(lines)}}\n`;
-    assert.deepEqual(severities(200, body), [], head);
-  }
-});
-
-test('the tokenizer gives tokens with their lines', () => {
-  const source =
-    '#!/usr/bin/env node\n/** Doc. */\nlet a = `x\n${b}\ny`;\n\nc("d\\"e", /f/g, 1.5e-3, 0xfe-1);\n';
-  const { tokens, lines, opening } = tokenize(source);
-  assert.deepEqual(
-    tokens.map(({ kind, text, line }) => `${line} ${kind} ${text.replaceAll('\n', '¶')}`),
-    [
-      '3 word let',
-      '3 word a',
-      '3 punctuation =',
-      '3 template x¶',
-      '4 word b',
-      '4 template ¶y',
-      '5 punctuation ;',
-      '7 word c',
-      '7 punctuation (',
-      '7 string d\\"e',
-      '7 punctuation ,',
-      '7 regex /f/g',
-      '7 punctuation ,',
-      '7 number 1.5e-3',
-      '7 punctuation ,',
-      '7 number 0xfe',
-      '7 punctuation -',
-      '7 number 1',
-      '7 punctuation )',
-      '7 punctuation ;',
+  const belowMain = [...foldersWhere((layer) => layer > LAYER_PURE_MAX && layer < LAYER_MAIN), 'embed'];
+  expect('only src/main reads the command line and the environment', {
+    rejects: [...belowMain, 'src/node'].flatMap((folder) => add(folder, settingsReads)),
+    accepts: [
+      ...add('src/main', settingsReads),
+      ...add('src/server', ['const a = process.pid;', "import { inspect } from 'node:util';"]),
     ],
-  );
-  assert.equal(lines, 7);
-  assert.equal(opening, '/** Doc. */');
-  for (const open of ['/* a', '"a', "'a\n'", '`a', '`${a', 'x = /a', 'f({']) {
-    assert.throws(() => tokenize(open), { name: 'TokenError' }, open);
+  });
+
+  const importForms = [
+    "import { x } from 'TARGET';",
+    "import type { X } from 'TARGET';",
+    "export * from 'TARGET';",
+    "export type { X } from 'TARGET';",
+    "import('TARGET');",
+    "type Y = import('TARGET').X;",
+    "type Y = typeof import('TARGET');",
+  ];
+  /** Adds a file that imports a second one, which imports either the first or nothing. Returns the first. */
+  function addPair(folder: string, form: string, isCycle: boolean): string {
+    const [first, second] = [`first-${files.size}.ts`, `second-${files.size}.ts`];
+    files.set(`${folder}/${first}`, form.replace('TARGET', `./${second}`));
+    files.set(`${folder}/${second}`, isCycle ? `import type { Y } from './${first}';` : '');
+    return `${folder}/${first}`;
   }
+  files.set('sim/self.ts', "import './self.ts';");
+  const acyclic = ['src/ring', 'src/server', 'src/main', 'client', 'embed', 'page', 'examples', 'sim'];
+  expect('import cycles are rejected, type-only ones included', {
+    rejects: [
+      ...acyclic.flatMap((folder) => importForms.map((form) => addPair(folder, form, true))),
+      'sim/self.ts',
+    ],
+    accepts: acyclic.flatMap((folder) => importForms.slice(0, 4).map((form) => addPair(folder, form, false))),
+  });
+});
+
+describe('the layer checker', () => {
+  /** The rules that `source` violates as the content of `file`, next to an empty file `other`. */
+  function violations(file: string, source: string, other = 'src/main/b.ts'): string[] {
+    const tree = new Map([
+      [other, '/** Other. */\n'],
+      [file, `/** Header. */\n${source}\n`],
+    ]);
+    return checkTree(tree).map(({ rule }) => rule);
+  }
+
+  function importing(from: string, to: string): string[] {
+    return violations(
+      from,
+      `import { x } from './${path.posix.relative(path.posix.dirname(from), to)}';`,
+      to,
+    );
+  }
+
+  test('accepts this project', () => {
+    assert.deepEqual(checkTree(readTree(projectRoot)).map(formatFinding), []);
+  });
+
+  test('allows imports from the same folder, lower layers and earlier modules', () => {
+    for (const [from, to] of [
+      ['src/rows/a.ts', 'src/rows/b.ts'],
+      ['src/rows/deep/a.ts', 'src/rows/b.ts'],
+      ['src/main/a.ts', 'src/base/b.ts'],
+      ['src/node/a.ts', 'src/coordinator/b.ts'],
+      ['src/node/a.ts', 'src/node/repair/b.ts'],
+      ['src/node/repair/a.ts', 'src/node/peers/b.ts'],
+      ['src/node/peers/a.ts', 'src/topology/b.ts'],
+      ['client/a.ts', 'src/resp/b.ts'],
+      ['client/a.ts', 'src/ring/slots.ts'],
+      ['examples/a.ts', 'client/b.ts'],
+      ['examples/consistency/a.ts', 'src/node/b.ts'],
+    ] as const) {
+      assert.deepEqual(importing(from, to), [], `${from} → ${to}`);
+    }
+  });
+
+  test('rejects all other imports', () => {
+    for (const [from, to, rule] of [
+      ['src/rows/a.ts', 'src/wire/b.ts', 'layer'],
+      ['src/resp/a.ts', 'src/ring/b.ts', 'layer'],
+      ['src/base/a.ts', 'src/main/b.ts', 'layer'],
+      ['src/server/a.ts', 'src/http/b.ts', 'layer'],
+      ['src/main/a.ts', 'client/b.ts', 'layer'],
+      ['client/a.ts', 'src/node/b.ts', 'layer'],
+      ['client/a.ts', 'src/ring/placement.ts', 'layer'],
+      ['client/a.ts', 'src/ports/clock.ts', 'layer'],
+      ['page/a.ts', 'src/node/b.ts', 'layer'],
+      ['examples/a.ts', 'src/resp/b.ts', 'layer'],
+      ['src/node/peers/a.ts', 'src/node/topology/b.ts', 'module'],
+      ['src/node/peers/a.ts', 'src/node/b.ts', 'module'],
+      ['src/node/unlisted/a.ts', 'src/node/peers/b.ts', 'module'],
+    ] as const) {
+      assert.deepEqual(importing(from, to), [rule], `${from} → ${to}`);
+    }
+    assert.deepEqual(violations('src/main/a.ts', "import x from '../../test/x.ts';"), ['layer']);
+    assert.deepEqual(violations('src/main/a.ts', "import x from '../../../elsewhere.ts';"), ['layer']);
+  });
+
+  test('finds every form of import, and none in comments or messages', () => {
+    const check = (form: string): string[] =>
+      violations('src/http/a.ts', form.replace('TARGET', '../main/b.ts'));
+    for (const form of [
+      "import 'TARGET';",
+      "import x, * as y from 'TARGET';",
+      "import type { X } from 'TARGET';",
+      "import {\n  x, // it's; here\n  type Y,\n} from 'TARGET';",
+      "/* Note. */ import x from 'TARGET';",
+      "export * as x from 'TARGET';",
+      "export type { X } from 'TARGET';",
+      "export {\n  x,\n} from 'TARGET';",
+      "const x = await import(\n  'TARGET'\n);",
+      "let x: import('TARGET').X;",
+    ]) {
+      assert.deepEqual(check(form), ['layer'], form);
+    }
+    for (const form of [
+      "// import('TARGET')",
+      "/*\nimport x from 'TARGET';\n*/",
+      `export const message = "read from 'TARGET'";`,
+      'loader.import(name);',
+    ]) {
+      assert.deepEqual(check(form), [], form);
+    }
+  });
+
+  test('rejects imports that it cannot resolve', () => {
+    for (const source of [
+      'import(name);',
+      "import('./' + name);",
+      "import './b';",
+      "import './missing.ts';",
+    ]) {
+      assert.deepEqual(violations('src/main/a.ts', source), ['unresolved'], source);
+    }
+  });
+
+  test('allows the client no packages, and TCP in one file', () => {
+    assert.deepEqual(violations('client/socket.ts', "import 'node:net';"), []);
+    assert.deepEqual(violations('client/engine.ts', "import 'node:net';"), ['layer']);
+    assert.deepEqual(violations('client/socket.ts', "import 'node:fs';"), ['layer']);
+    assert.deepEqual(violations('client/codec.ts', "import 'zod';"), ['layer']);
+  });
+
+  test('requires a layer and a header for every file, and rejects suppressions', () => {
+    assert.deepEqual(violations('src/index.ts', ''), ['unknown-folder']);
+    assert.deepEqual(violations('src/unlisted/a.ts', ''), ['unknown-folder']);
+    for (const text of ['', '// Text.', '/* Text. */', '/** */', '/**\n *\n */', 'f();\n/** Text. */']) {
+      assert.equal(checkTree(new Map([['src/base/a.ts', text]]))[0]?.rule, 'doc-comment', text);
+    }
+    assert.deepEqual(violations('src/base/a.ts', '// biome-ignore lint: reason'), ['suppression']);
+  });
+
+  test('exits with 1 for violations, 0 for none and 2 for invalid arguments', (t) => {
+    const root = writeTree([
+      ['bad/src/base/a.ts', "/** A. */\n\nimport '../ring/b.ts';\n"],
+      ['good/src/base/a.ts', '/** A. */\n'],
+    ]);
+    t.after(() => rmSync(root, { recursive: true, force: true }));
+    const script = path.join(projectRoot, 'scripts/check-layers.ts');
+    const run = (argument: string) =>
+      spawnSync(process.execPath, [script, argument], { cwd: root, encoding: 'utf8' });
+    const bad = run('bad');
+    assert.equal(bad.status, 1, bad.stderr);
+    assert.match(bad.stdout, /^src\/base\/a\.ts:3: error \[layer\] imports src\/ring\/b\.ts/);
+    assert.equal(run('good').status, 0);
+    assert.equal(run('--unknown').status, 2);
+    assert.equal(run('missing').status, 2);
+  });
 });
