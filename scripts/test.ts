@@ -1,15 +1,16 @@
 /**
- * `npm test`: what a change must pass, in one command: lint, types, layers, unit tests, integration tests with real
- * processes, and simulated runs. It is made to end within eight minutes on two cores, so what takes longer is left to
+ * `npm test`: the checks that every change must pass: lint, types, layers, unit tests, integration tests with real
+ * processes, and simulation runs.
  *
- *   npm test all        everything there is, which CI runs; it installs the third-party programs that some tests need,
- *                       and fails if one is missing, where plain `npm test` only lists the skipped tests
- *   npm test FILE…      these test files and nothing else
- *   npm test all FILE…  the same, but a test that is skipped for a missing program fails
+ *   npm test all        everything, as in CI: adds the slow tests and the compatibility tests (test/compat/), and
+ *                       installs the programs and packages that they need. A test that is skipped for a missing
+ *                       program counts as failed; plain `npm test` only lists it.
+ *   npm test FILE…      only these test files
+ *   npm test all FILE…  the same, but skips for missing programs fail, and test/compat/ is installed if a file is in it
  *
- * All that is random in tests follows from one seed, `DURE_TEST_SEED` (test/support/seed.ts). Each step is a process of
- * its own with a line about how it went; every step runs, whatever the ones before it said. A step that cannot run has
- * failed. The last line says `N passed, N failed`.
+ * All randomness in tests derives from one seed, `DURE_TEST_SEED` (test/support/seed.ts). Each step is a separate
+ * process, and runs even if an earlier step failed. A step that cannot start counts as failed. The last line of output
+ * is `N passed, N failed`.
  */
 
 import { spawn } from 'node:child_process';
@@ -19,29 +20,29 @@ import { dirname, join, resolve, sep } from 'node:path';
 import { pathToFileURL } from 'node:url';
 
 const startedAt = performance.now();
-/** A word and no flag: npm would take a flag for one of its own. */
+/** A positional argument, because npm would consume a flag. */
 const isAll = process.argv[2] === 'all';
 const chosen = process.argv.slice(isAll ? 3 : 2);
-/** All steps together, milliseconds: a test run that hangs is a failure like any other. A busy machine takes its time. */
+/** Time limit for all steps together, so that a hung run fails. It is generous, to allow for busy machines. */
 const deadlineMs = (isAll ? 80 : 40) * 60_000;
-/** One test; to end what hangs, too. */
+/** Time limit for a single test. */
 const testMaxMs = 15 * 60_000;
 const seed = process.env.DURE_TEST_SEED ?? '1';
 const scratch = mkdtempSync(join(tmpdir(), 'dure-npm-test-'));
 
-/** Hundreds of processes load the same files: each strips the types of a file, and compiles it, once for all. */
+/** Hundreds of processes load the same files; with a shared cache each file is stripped and compiled once. */
 const env = { ...process.env, NODE_COMPILE_CACHE: join(scratch, 'compiled'), DURE_TEST_SEED: seed };
 
 interface Step {
   readonly name: string;
   readonly argv: readonly string[];
-  /** Where `node --test` writes its second report, to be counted. */
+  /** The TAP report of `node --test`, from which results are counted. */
   readonly report?: string;
-  /** A time limit of its own, milliseconds. */
+  /** Overrides the time that is left until the overall deadline. */
   readonly maxMs?: number;
 }
 
-interface Tally {
+interface Totals {
   passed: number;
   failed: number;
   skipped: string[];
@@ -64,8 +65,8 @@ function testStep(name: string, files: readonly string[], concurrency: number): 
 }
 
 /**
- * A file a folder, which brings the test files of that folder into one process: to load the code under test takes most of
- * them longer than to test it.
+ * Writes one entry file per folder, so that the folder's tests share a process. For most test files, loading the code
+ * under test takes longer than running the tests.
  */
 function grouped(files: readonly string[]): string[] {
   const groups = new Map<string, string>();
@@ -80,7 +81,7 @@ function grouped(files: readonly string[]): string[] {
   });
 }
 
-/** Minutes of work, or what few changes can break: for `npm test all`. A test that is not named here runs each time. */
+/** Tests that take minutes or that few changes can break. Only `npm test all` runs them. */
 const long = [
   join('test', 'sim', 'targeted-search.test.ts'),
   join('test', 'sim', 'ordinary-plans.test.ts'),
@@ -120,10 +121,19 @@ const long = [
   ].map((name) => join('test', 'integration', `${name}.test.ts`)),
 ];
 
-/** Integration tests whose load takes the whole machine, or that judge how long something takes: nothing runs beside them. */
+/** Integration tests that saturate the machine or assert on timing. They run one at a time. */
 const alone = ['autoscale', 'churn', 'cluster-clients', 'drain', 'kill', 'kill-five', 'kubernetes'].map(
   (name) => join('test', 'integration', `${name}.test.ts`),
 );
+
+/** The compatibility tests are a separate package, so that the root `npm ci` does not fetch their libraries. */
+const compat = join('test', 'compat');
+const isCompat = (file: string): boolean => resolve(file).startsWith(resolve(compat) + sep);
+const installCompat: Step = {
+  name: 'compatibility libraries',
+  argv: ['npm', 'ci', '--prefix', compat, '--prefer-offline', '--no-audit', '--no-fund'],
+  maxMs: 10 * 60_000,
+};
 
 function stepsOf(all: readonly string[]): Step[] {
   const unit = all.filter((file) => ['unit', 'property', 'sim'].includes(file.split(sep)[1]!));
@@ -132,11 +142,15 @@ function stepsOf(all: readonly string[]): Step[] {
   const single = integration.filter((file) => alone.includes(file));
   return [
     ...(isAll
-      ? [{ name: 'third-party programs', argv: [node, 'scripts/ensure-tools.ts'], maxMs: 10 * 60_000 }]
+      ? [
+          { name: 'third-party programs', argv: [node, 'scripts/ensure-tools.ts'], maxMs: 10 * 60_000 },
+          installCompat,
+        ]
       : []),
     { name: 'lint', argv: [bin('biome'), 'check', '--error-on-warnings', '.'] },
     { name: 'types', argv: [bin('tsc'), '--noEmit'] },
     { name: 'types of the page', argv: [bin('tsc'), '--noEmit', '-p', 'tsconfig.page.json'] },
+    ...(isAll ? [{ name: 'types of test/compat', argv: [bin('tsc'), '--noEmit', '-p', compat] }] : []),
     { name: 'layers', argv: [node, 'scripts/check-layers.ts'] },
     testStep('unit tests', grouped(unit), Math.max(2, availableParallelism())),
     // Each of these files runs whole clusters, which share the cores.
@@ -146,27 +160,27 @@ function stepsOf(all: readonly string[]): Step[] {
   ];
 }
 
-const every = globSync('test/**/*.test.ts').sort();
+const every = globSync('test/**/*.test.ts', { exclude: ['**/node_modules'] }).sort();
 const steps: readonly Step[] =
   chosen.length > 0
-    ? [testStep('chosen tests', chosen, 2)]
-    : stepsOf(isAll ? every : every.filter((file) => !long.includes(file)));
+    ? [...(isAll && chosen.some(isCompat) ? [installCompat] : []), testStep('chosen tests', chosen, 2)]
+    : stepsOf(isAll ? every : every.filter((file) => !long.includes(file) && !isCompat(file)));
 
-/** Runs a step to its end or to the deadline. @returns whether it ended with exit code 0. */
+/** Runs a step until it exits or times out. Resolves to true if its exit code is 0. */
 function run(step: Step): Promise<boolean> {
   return new Promise((done) => {
-    // A group of its own, so that what it started ends with it.
+    // A separate process group, so that its descendants can be killed with it.
     const child = spawn(step.argv[0]!, step.argv.slice(1), { stdio: 'inherit', detached: true, env });
     const left = step.maxMs ?? deadlineMs - (performance.now() - startedAt);
     const timer = setTimeout(
       () => {
-        console.log(`${step.name}: not done when its time was up`);
+        console.log(`${step.name}: timed out`);
         endGroup(child.pid);
       },
       Math.max(1000, left),
     );
-    // Whoever looks at a long run is to see that it goes on.
-    const minutes = setInterval(() => console.log(`  … ${step.name}, ${seconds(startedAt)} in all`), 60_000);
+    // Shows progress during long steps.
+    const minutes = setInterval(() => console.log(`  … ${step.name}, ${seconds(startedAt)} elapsed`), 60_000);
     const forward = (): void => {
       endGroup(child.pid);
       rmSync(scratch, { recursive: true, force: true });
@@ -193,59 +207,59 @@ function endGroup(pid: number | undefined): void {
   try {
     if (pid !== undefined) process.kill(-pid, 'SIGKILL');
   } catch {
-    // It has ended already.
+    // The group has already exited.
   }
 }
 
 /** Matches the reason of a test that was skipped for a missing program, and not for a limit of this machine. */
 const missingProgram = /not installed|no redis-py|no npm/i;
 
-/** Counts a report of `node --test`: its tests, not its suites. */
-function count(report: string, good: boolean, tally: Tally): string {
+/** Adds the tests (not the suites) of a TAP report to the totals, and returns a summary. */
+function count(report: string, good: boolean, totals: Totals): string {
   let text = '';
   try {
     text = readFileSync(report, 'utf8');
   } catch {
-    // The step died before it wrote one.
+    // The step died before writing its report.
   }
-  const figure = (name: string): number => Number(new RegExp(`^# ${name} (\\d+)`, 'm').exec(text)?.[1] ?? 0);
-  const passed = figure('pass');
-  let failed = figure('fail') + figure('cancelled');
+  const countOf = (name: string): number => Number(new RegExp(`^# ${name} (\\d+)`, 'm').exec(text)?.[1] ?? 0);
+  const passed = countOf('pass');
+  let failed = countOf('fail') + countOf('cancelled');
   // A step that failed without a failed test (a crash, a missing file) still counts.
   if (!good && failed === 0) failed = 1;
   if (good && passed === 0) failed = 1;
   for (const [, name, reason] of text.matchAll(/^\s*ok \d+ - (.*) # SKIP(.*)$/gm)) {
     const isFailure = isAll && missingProgram.test(reason!);
     if (isFailure) failed += 1;
-    tally.skipped.push(`${name}:${reason}${isFailure ? ' (counted as FAILED)' : ''}`);
+    totals.skipped.push(`${name}:${reason}${isFailure ? ' (counted as FAILED)' : ''}`);
   }
-  tally.passed += passed;
-  tally.failed += failed;
+  totals.passed += passed;
+  totals.failed += failed;
   return `${passed} passed, ${failed} failed`;
 }
 
 const seconds = (from: number): string => `${((performance.now() - from) / 1000).toFixed(1)} s`;
 
-const tally: Tally = { passed: 0, failed: 0, skipped: [] };
+const totals: Totals = { passed: 0, failed: 0, skipped: [] };
 const lines: string[] = [];
 for (const [i, step] of steps.entries()) {
   console.log(`\n[${i + 1}/${steps.length}] ${step.name}`);
   const from = performance.now();
   const good = await run(step);
-  let words = good ? 'passed' : 'FAILED';
+  let summary = good ? 'passed' : 'FAILED';
   if (step.report !== undefined) {
-    const before = tally.failed;
-    words = count(step.report, good, tally);
-    words = `${tally.failed > before ? 'FAILED' : 'passed'} (${words})`;
-  } else if (good) tally.passed += 1;
-  else tally.failed += 1;
-  lines.push(`  ${step.name.padEnd(26)} ${words}, ${seconds(from)}`);
+    const before = totals.failed;
+    summary = count(step.report, good, totals);
+    summary = `${totals.failed > before ? 'FAILED' : 'passed'} (${summary})`;
+  } else if (good) totals.passed += 1;
+  else totals.failed += 1;
+  lines.push(`  ${step.name.padEnd(26)} ${summary}, ${seconds(from)}`);
   console.log(lines.at(-1)!.trim());
 }
 
 rmSync(scratch, { recursive: true, force: true });
-console.log(`\nTotal time ${seconds(startedAt)}, seed ${seed} (DURE_TEST_SEED takes another)`);
+console.log(`\nTotal time ${seconds(startedAt)}, seed ${seed} (set DURE_TEST_SEED to change it)`);
 console.log(lines.join('\n'));
-for (const skipped of tally.skipped) console.log(`  skipped: ${skipped}`);
-console.log(`${tally.passed} passed, ${tally.failed} failed`);
-process.exitCode = tally.failed === 0 ? 0 : 1;
+for (const skipped of totals.skipped) console.log(`  skipped: ${skipped}`);
+console.log(`${totals.passed} passed, ${totals.failed} failed`);
+process.exitCode = totals.failed === 0 ? 0 : 1;

@@ -113,6 +113,17 @@ describe('installing', () => {
     assert.ok(!image.includes('typescript'));
   });
 
+  test('lock files name no registry and install no package under another name', () => {
+    for (const file of ['package-lock.json', 'test/compat/package-lock.json']) {
+      const { packages } = JSON.parse(readFileSync(join(root, file), 'utf8')) as {
+        packages: Record<string, object>;
+      };
+      for (const [path, entry] of Object.entries(packages)) {
+        assert.ok(path === '' || !('resolved' in entry || 'name' in entry), `${file}: ${path}`);
+      }
+    }
+  });
+
   test('the command says in a sentence why it cannot run', async () => {
     const folder = copy('plain', ['src/main/bin.mjs']);
     const bin = join(folder, 'src', 'main', 'bin.mjs');
