@@ -28,7 +28,7 @@ const ruleAllKeys =
 const ruleAllChannels =
   "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have any effect. Try 'resetchannels' to start with an empty list of channels";
 const ruleFirstArgument = 'Allowing first-arg of a subcommand is not supported';
-const ruleLongPattern = `A pattern may have ${PATTERN_CHARS_MAX} bytes`;
+const ruleLongPattern = `A pattern may have at most ${PATTERN_CHARS_MAX} bytes`;
 
 const spaces = /[\0\t\n\v\f\r ]/;
 

@@ -107,7 +107,7 @@ function denied(call: Call): RespValue {
 function answer(call: Call, reply: RespValue): (error?: CodedError, change?: PolicyChange) => void {
   return (error, change) => {
     if (error !== undefined || change === undefined) {
-      call.fail(error ?? new CodedError('unavailable', 'unknown', 'the change was answered with nothing'));
+      call.fail(error ?? new CodedError('unavailable', 'unknown', 'the change returned no result'));
       return;
     }
     const { missed } = change;
@@ -118,7 +118,7 @@ function answer(call: Call, reply: RespValue): (error?: CodedError, change?: Pol
 }
 
 function missedWords(missed: readonly string[]): string {
-  return `not yet known to ${missed.join(', ')}, which learn it as soon as they are reached`;
+  return `not yet known to ${missed.join(', ')}; the change is applied there once they are reachable`;
 }
 
 function set(call: Call): void {

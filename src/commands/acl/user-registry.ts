@@ -31,7 +31,7 @@ const notePrefix: ByteString = '+user ';
 const nameBytesMax = 240;
 
 const errorSpaces = errorReply("ERR Usernames can't contain spaces or null characters");
-const errorLong = errorReply(`ERR a username may have ${nameBytesMax} bytes`);
+const errorLong = errorReply(`ERR a username may have at most ${nameBytesMax} bytes`);
 const errorDefault = errorReply("ERR The 'default' user cannot be removed");
 const noBytes = new Uint8Array(0);
 

@@ -33,7 +33,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         syntax: '',
         order: 'free',
         differs:
-          'The first live node of a preference list is shown as master, the other live ones as replicas (Valkey GLIDE is shown no replicas). Any node serves any key: `MOVED` is sent only by a node that left the cluster, `ASK` by one that drains.',
+          'The first live node of a preference list is reported as the master and the other live nodes as replicas (Valkey GLIDE is shown no replicas). Any node serves any key: only a decommissioned node sends `MOVED`, and only a draining node sends `ASK`.',
       },
       {
         name: 'shards',
@@ -48,7 +48,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         syntax: '',
         order: 'free',
         differs:
-          'As `CLUSTER SLOTS`: nodes with the same preference list are a shard, so a node is in several.',
+          'As `CLUSTER SLOTS`. Slots with the same preference list form a shard, so a node belongs to several shards.',
       },
       {
         name: 'nodes',
@@ -62,7 +62,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(N) where N is the number of partitions',
         syntax: '',
         order: 'free',
-        differs: 'Every node is a master of the slots for which it is first in line.',
+        differs: 'Every node is a master, of the slots whose preference list it heads.',
       },
       {
         name: 'info',
@@ -77,7 +77,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         syntax: '',
         order: 'free',
         differs:
-          '`cluster_slots_ok` counts the slots of which this node reaches a quorum; `cluster_state` is `fail` when there are none.',
+          '`cluster_slots_ok` counts the slots for which this node can reach a quorum. `cluster_state` is `fail` only if there are none.',
       },
       {
         name: 'myid',
@@ -103,7 +103,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(1)',
         syntax: '',
         order: 'free',
-        differs: 'The id of the node.',
+        differs: 'Returns the node id.',
       },
       {
         name: 'keyslot',
@@ -128,7 +128,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(N) where N is the number of keys in the slot',
         syntax: 'slot',
         order: 'barrier',
-        differs: 'Over the whole cluster, not only this node.',
+        differs: 'Covers the whole cluster, not only this node.',
       },
       {
         name: 'getkeysinslot',
@@ -139,10 +139,10 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         group: 'cluster',
         since: '3.0.0',
         summary: 'Return key names in the specified hash slot',
-        complexity: 'O(N) where N is the number of keys asked for',
+        complexity: 'O(N) where N is the number of requested keys',
         syntax: 'slot count',
         order: 'barrier',
-        differs: 'Over the whole cluster, not only this node.',
+        differs: 'Covers the whole cluster, not only this node.',
       },
       {
         name: 'replicas',
@@ -156,7 +156,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(1)',
         syntax: 'node-id',
         order: 'free',
-        differs: 'Every node is a master: there are none.',
+        differs: 'Always empty, because every node is a master.',
       },
       {
         name: 'slaves',
@@ -180,11 +180,11 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         categories: 'admin slow dangerous',
         group: 'cluster',
         since: '3.0.0',
-        summary: 'Return how many nodes take a node for dead',
+        summary: 'Return the number of failure reports for a node',
         complexity: 'O(1)',
         syntax: 'node-id',
         order: 'free',
-        differs: '1 if this node does, else 0.',
+        differs: 'Returns 1 if this node considers it down, otherwise 0.',
       },
       {
         name: 'links',
@@ -198,7 +198,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(N) where N is the number of nodes',
         syntax: '',
         order: 'free',
-        differs: 'One for each node that is reached, with its direction and the id of the node.',
+        differs: 'Returns one link per reachable node, with only its direction and node id.',
       },
       ...REFUSED_OF_CLUSTER,
       {
@@ -226,7 +226,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: '',
     order: 'barrier',
-    differs: 'Noted; every node serves reads and writes anyway.',
+    differs: 'Accepted, but every node serves reads and writes regardless.',
   },
   {
     name: 'readwrite',
@@ -239,7 +239,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: '',
     order: 'barrier',
-    differs: 'Noted; every node serves reads and writes anyway.',
+    differs: 'Accepted, but every node serves reads and writes regardless.',
   },
   {
     name: 'asking',
@@ -253,6 +253,6 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
     syntax: '',
     order: 'barrier',
     differs:
-      'No effect: any node serves any key. Redirections are sent only by a node that drains (-ASK) or has left the cluster (-MOVED).',
+      'No effect: any node serves any key. Only a draining node (`ASK`) or a decommissioned node (`MOVED`) redirects.',
   },
 ];

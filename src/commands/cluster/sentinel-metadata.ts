@@ -16,7 +16,7 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
     complexity: 'Depends on subcommand',
     syntax: '',
     differs:
-      'Every node answers, on the port of the data. A plain client that is given nodes as its Sentinels, even one, goes on at another when its own is gone. When a member dies, leaves or drains, each node publishes `+switch-master` to its own subscribers, naming the first available member by id. No other event is published.',
+      'Every node acts as a Sentinel on its Redis port. A non-cluster client that is given one or more nodes as its Sentinels fails over to another node when its own is lost. When a member fails, is decommissioned or drains, each node publishes `+switch-master` to its own subscribers, naming the first available member by id. No other event is published.',
     subcommands: [
       {
         name: 'get-master-addr-by-name',
@@ -25,11 +25,11 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         categories: 'admin slow dangerous',
         group: 'cluster',
         since: '2.8.4',
-        summary: 'Get the address of a node that takes reads and writes',
+        summary: 'Get the address of a node that accepts reads and writes',
         complexity: 'O(1)',
         syntax: 'master-name',
         order: 'free',
-        differs: 'Names the node that is asked, or another one while that drains.',
+        differs: 'Returns the queried node, or another node while that one is draining.',
       },
       {
         name: 'masters',
@@ -43,7 +43,7 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         syntax: '',
         order: 'free',
         differs:
-          'There is one, called as the cluster is (`clusterName`, by default `dure`): the node that is asked.',
+          'Lists one master, the queried node, under the name of the cluster (`clusterName`, by default `dure`).',
       },
       {
         name: 'master',
@@ -52,7 +52,7 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         categories: 'admin slow dangerous',
         group: 'cluster',
         since: '2.8.4',
-        summary: 'Tell of that master',
+        summary: 'Return the state of a master',
         complexity: 'O(1)',
         syntax: 'master-name',
         order: 'free',
@@ -65,7 +65,7 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         categories: 'admin slow dangerous',
         group: 'cluster',
         since: '2.8.4',
-        summary: 'List the other nodes, each of which answers SENTINEL',
+        summary: 'List the other nodes, each of which also acts as a Sentinel',
         complexity: 'O(N) where N is the number of nodes',
         syntax: 'master-name',
         order: 'free',
@@ -81,7 +81,7 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(1)',
         syntax: 'master-name',
         order: 'free',
-        differs: 'There are none: every node is a master.',
+        differs: 'Always empty, because every node is a master.',
       },
       {
         name: 'slaves',
@@ -107,7 +107,7 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(N) where N is the number of partitions',
         syntax: 'master-name',
         order: 'free',
-        differs: 'Whether this node reaches a quorum of every key.',
+        differs: 'Checks that this node can reach a quorum for every key.',
       },
       {
         name: 'myid',

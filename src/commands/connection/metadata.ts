@@ -21,7 +21,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
     syntax: '[arguments=protover [auth=AUTH username password] [SETNAME clientname]]',
     order: 'barrier',
     differs:
-      '`mode` is always `cluster`, also with one node. The server names itself `redis` and a version of Redis, since clients choose by it.',
+      '`mode` is always `cluster`, even with one node. The server identifies itself as `redis` with a Redis version, because clients use these to detect features.',
   },
   {
     name: 'auth',
@@ -34,7 +34,8 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: '[username] password',
     order: 'barrier',
-    differs: 'There is one user, `default`.',
+    differs:
+      'Users are shared by all nodes, and failed logins are rate-limited: see [users](../operating/users.md).',
   },
   {
     name: 'ping',
@@ -85,7 +86,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
     syntax: 'index',
     order: 'barrier',
     differs:
-      'There are databases 0 to 15. Each but 0 lies in one slot: [databases](databases.md). Not within `MULTI`.',
+      'There are databases 0 to 15. Each of databases 1 to 15 is stored in a single slot: see [differences from Redis](../coding/redis-differences.md). The database cannot be changed inside `MULTI` or a script.',
   },
   {
     name: 'client',
@@ -175,7 +176,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
         syntax: '[client-type=TYPE NORMAL|MASTER|REPLICA|PUBSUB] [ID client-id...]',
         order: 'barrier',
         differs:
-          'Fields that would be invented are left out (`fd`, `events`, sizes of buffers that do not exist). A list of more than 128 MiB is refused.',
+          'Fields that do not apply are omitted (`fd`, `events`, and the sizes of buffers that Dure does not have). A list larger than 128 MiB is rejected.',
       },
       {
         name: 'reply',
@@ -200,7 +201,8 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(1)',
         syntax: '(enabled=ON|OFF)',
         order: 'barrier',
-        differs: 'Noted and shown; connections are never evicted for memory.',
+        differs:
+          'The flag is shown in `CLIENT LIST` but has no effect: connections are never evicted for memory.',
       },
       {
         name: 'no-touch',
@@ -213,7 +215,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(1)',
         syntax: '(enabled=ON|OFF)',
         order: 'barrier',
-        differs: 'Noted and shown; has no effect.',
+        differs: 'The flag is shown in `CLIENT LIST` but has no effect.',
       },
       {
         name: 'tracking',
@@ -227,7 +229,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
         syntax: '(status=ON|OFF) [REDIRECT client-id] [PREFIX prefix]... [BCAST] [OPTIN] [OPTOUT] [NOLOOP]',
         order: 'barrier',
         differs:
-          'A change may be told more than once, by each replica. [How it works here](client-side-caching.md).',
+          'A client may receive several invalidations for one change, one from each replica. See [client-side caching](../coding/client-side-caching.md).',
       },
       {
         name: 'caching',
@@ -276,7 +278,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(N) where N is the number of client connections',
         syntax: 'client-id:integer [unblock-type=TIMEOUT|ERROR]',
         order: 'barrier',
-        differs: 'Ends no `WAIT`.',
+        differs: 'Does not unblock `WAIT`.',
       },
       {
         name: 'kill',
@@ -290,7 +292,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
         syntax:
           '(filter=(old-format=ip-port)|(new-format=[ID client-id]|[client-type=TYPE NORMAL|MASTER|SLAVE|REPLICA|PUBSUB]|[USER username]|[addr=ADDR ip-port]|[laddr=LADDR ip-port]|[skipme=SKIPME YES|NO])...)',
         order: 'barrier',
-        differs: '`MAXAGE` is not known.',
+        differs: '`MAXAGE` is not supported.',
       },
       ...REFUSED_OF_CLIENT,
       {

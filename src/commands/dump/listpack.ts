@@ -20,7 +20,7 @@ function readerOf(bytes: Uint8Array, headerBytes: number): RdbReader {
   const reader = new RdbReader(bytes, 0);
   const total = reader.integer(4);
   reader.raw(headerBytes - 4);
-  if (BigInt.asUintN(32, total) !== BigInt(bytes.length)) throw new RdbError('not as long as it says');
+  if (BigInt.asUintN(32, total) !== BigInt(bytes.length)) throw new RdbError('length mismatch');
   return reader;
 }
 
@@ -67,14 +67,14 @@ export function* listpackValues(bytes: Uint8Array): Generator<Uint8Array> {
       value = reader.raw(Number(BigInt.asUintN(32, reader.integer(4))));
     } else if (kind === 0xf2) value = integer24(reader);
     else if (kind <= 0xf4) value = reader.integer(kind === 0xf1 ? 2 : kind === 0xf3 ? 4 : 8);
-    else throw new RdbError('no value of a listpack');
+    else throw new RdbError('invalid listpack entry');
     const isText = value instanceof Uint8Array;
     const length = isText ? headBytes + (value as Uint8Array).length : integerBytesOf(kind);
     const [firstBackByte] = reader.raw(backBytesOf(length));
     if (firstBackByte === 0 && boundaryLengths.includes(length)) reader.u8();
     yield isText ? (value as Uint8Array) : bytesOf(value.toString());
   }
-  if (!reader.isAtEnd) throw new RdbError('more behind the end');
+  if (!reader.isAtEnd) throw new RdbError('trailing data');
 }
 
 function integerBytesOf(kind: number): number {
@@ -95,7 +95,7 @@ export function* ziplistValues(bytes: Uint8Array): Generator<Uint8Array> {
     else if (kind === 0x80) yield reader.raw(reader.raw(4).reduce((sum, byte) => sum * 256 + byte, 0));
     else yield bytesOf(ziplistInteger(reader, kind).toString());
   }
-  if (!reader.isAtEnd) throw new RdbError('more behind the end');
+  if (!reader.isAtEnd) throw new RdbError('trailing data');
 }
 
 function ziplistInteger(reader: RdbReader, kind: number): bigint {
@@ -105,7 +105,7 @@ function ziplistInteger(reader: RdbReader, kind: number): bigint {
   if (kind === 0xf0) return integer24(reader);
   if (kind === 0xfe) return reader.integer(1);
   if (kind > 0xf0 && kind < 0xfe) return BigInt(kind - 0xf1);
-  throw new RdbError('no value of a ziplist');
+  throw new RdbError('invalid ziplist entry');
 }
 
 /** Yields the members of an intset as decimal text. */
@@ -114,7 +114,7 @@ export function* intsetValues(bytes: Uint8Array): Generator<Uint8Array> {
   const byteCount = Number(reader.integer(4));
   const count = Number(reader.integer(4));
   if (![2, 4, 8].includes(byteCount) || bytes.length !== 8 + count * byteCount)
-    throw new RdbError('no set of integers');
+    throw new RdbError('invalid intset');
   for (let i = 0; i < count; i++) yield bytesOf(reader.integer(byteCount).toString());
 }
 

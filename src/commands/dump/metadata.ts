@@ -24,12 +24,12 @@ export const DUMPS_COMMANDS: readonly CommandSpec[] = [
     categories: 'keyspace read slow',
     group: 'generic',
     since: '2.6.0',
-    summary: 'Return the value of a key in the format of Redis',
+    summary: 'Return the value of a key in the Redis serialization format',
     complexity: 'O(N) where N is the length of the value',
     syntax: 'key',
     order: 'read',
     differs:
-      'Redis 5 and later and Valkey restore it; a stream needs Redis 7. Two kinds of values have no payload that all servers accept, and `DURE.DUMP` writes them for a given server: a hash with fields that expire restores only in Redis 7.4 and later, and Redis 8.8 and Valkey 9 refuse a stream with a field or value of exactly 16,378 or 2,097,146 bytes. The bytes differ from those of Redis for the same value.',
+      'Redis 5 and later and Valkey can restore the payload; a stream needs Redis 7. The bytes differ from what Redis produces for the same value. Two kinds of values have no payload that every server accepts, so use `DURE.DUMP` for them: a hash with field expiry restores only on Redis 7.4 and later, and Redis 8.8 and Valkey 9 reject a stream with a field or value of exactly 16,378 or 2,097,146 bytes.',
   },
   {
     name: 'dure.dump',
@@ -45,7 +45,7 @@ export const DUMPS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key (server=REDIS|VALKEY) version',
     order: 'read',
     differs:
-      'As DUMP, for the server that will restore the payload: `DURE.DUMP cart VALKEY 9.1.0`. Give its true version, because a payload for another version can crash it. A hash with fields that expire is refused for Redis before 7.4 and Valkey before 9.0.',
+      'Like `DUMP`, for the server that will restore the payload: `DURE.DUMP cart VALKEY 9.1.0`. Give its actual version, because a payload for another version can crash it. A hash with field expiry is rejected for Redis before 7.4 and Valkey before 9.0.',
   },
   {
     ...restore,
@@ -53,9 +53,9 @@ export const DUMPS_COMMANDS: readonly CommandSpec[] = [
     flags: 'write denyoom',
     group: 'generic',
     since: '2.6.0',
-    summary: 'Create a key from what DUMP gave, here or at a Redis',
+    summary: 'Create a key from a DUMP payload of Dure or Redis',
     differs:
-      'Takes what Redis 5 to 8.8 and Valkey dump, but no values of modules. `IDLETIME` and `FREQ` are read and not kept.',
+      'Accepts payloads from Redis 5 to 8.8 and Valkey, except module values. `IDLETIME` and `FREQ` are validated and ignored.',
   },
   {
     ...restore,
@@ -63,7 +63,7 @@ export const DUMPS_COMMANDS: readonly CommandSpec[] = [
     flags: 'write denyoom asking',
     group: 'server',
     since: '3.0.0',
-    summary: 'The same as RESTORE: a node of a Redis Cluster sends it for MIGRATE',
+    summary: 'An alias of RESTORE, which Redis Cluster nodes send during MIGRATE',
   },
   {
     name: 'migrate',
@@ -78,6 +78,6 @@ export const DUMPS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'host port:integer key destination-db timeout [COPY] [REPLACE] [AUTH password] [KEYS key]...',
     order: 'free',
     refusal:
-      'a node sends no keys to other servers: RESTORE there what DUMP gives here; the MIGRATE of a Redis brings keys here',
+      'MIGRATE is not supported: use DUMP here and RESTORE on the target; MIGRATE on a Redis server can move keys into Dure',
   },
 ];

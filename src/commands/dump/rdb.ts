@@ -91,7 +91,7 @@ export class RdbReader {
 
   #need(count: number): number {
     const at = this.#at;
-    if (at + count > this.#bytes.length) throw new RdbError('cut off');
+    if (at + count > this.#bytes.length) throw new RdbError('truncated');
     this.#at = at + count;
     return at;
   }
@@ -125,13 +125,13 @@ export class RdbReader {
     if (first < 0x80) return BigInt((first & 0x3f) * 256 + this.u8());
     if (first === 0x80) return BigInt(this.#view.getUint32(this.#need(4)));
     if (first === 0x81) return this.#view.getBigUint64(this.#need(8));
-    throw new RdbError('no length');
+    throw new RdbError('invalid length');
   }
 
   /** Reads an element count. Each element takes at least one byte, which bounds the count. */
   count(): number {
     const count = Number(this.u64());
-    if (count > this.#bytes.length - this.#at) throw new RdbError('cut off');
+    if (count > this.#bytes.length - this.#at) throw new RdbError('truncated');
     return count;
   }
 
@@ -140,7 +140,7 @@ export class RdbReader {
     if (first === undefined || first < 0xc0) return this.raw(this.count());
     this.#at++;
     if (first < 0xc3) return bytesOf(this.integer(2 ** (first - 0xc0)).toString());
-    if (first > 0xc3) throw new RdbError('no string');
+    if (first > 0xc3) throw new RdbError('invalid string');
     const packedLength = this.count();
     const length = Number(this.u64());
     this.#unpackedLeft -= length;
@@ -158,7 +158,7 @@ function unpacked(packed: Uint8Array, length: number): Uint8Array {
     const control = packed[at++]!;
     if (control < 32) {
       const run = packed.subarray(at, at + control + 1);
-      if (run.length <= control || to + run.length > length) throw new RdbError('badly packed');
+      if (run.length <= control || to + run.length > length) throw new RdbError('invalid LZF data');
       plain.set(run, to);
       at += run.length;
       to += run.length;
@@ -167,11 +167,11 @@ function unpacked(packed: Uint8Array, length: number): Uint8Array {
     let count = (control >> 5) + 2;
     if (count === 9) count += packed[at++] ?? 0;
     let from = to - ((control & 31) << 8) - 1 - (packed[at++] ?? length);
-    if (from < 0 || to + count > length) throw new RdbError('badly packed');
+    if (from < 0 || to + count > length) throw new RdbError('invalid LZF data');
     // Copy byte by byte, because the source may overlap the bytes being written.
     for (; count > 0; count--) plain[to++] = plain[from++]!;
   }
-  if (to !== length) throw new RdbError('badly packed');
+  if (to !== length) throw new RdbError('invalid LZF data');
   return plain;
 }
 

@@ -139,23 +139,23 @@ function number48(value: bigint): number {
 }
 
 function readPack(stream: Stream, first: Uint8Array, pack: Uint8Array): void {
-  if (first.length !== idBytes) throw new RdbError('no id');
+  if (first.length !== idBytes) throw new RdbError('invalid id');
   const [firstTime, firstSequence] = idParts(byteString(first));
   const values = listpackValues(pack);
   const text = (): Uint8Array => {
     const { value, done } = values.next();
-    if (done === true) throw new RdbError('cut off');
+    if (done === true) throw new RdbError('truncated');
     return value;
   };
   const integer = (): bigint => {
     const value = parseInteger64(text());
-    if (value === undefined) throw new RdbError('no integer');
+    if (value === undefined) throw new RdbError('invalid integer');
     return value;
   };
   const count = (): number => {
     const value = integer();
     // A listpack entry takes at least two bytes, which bounds the count.
-    if (value < 0n || value > BigInt(pack.length)) throw new RdbError('no count');
+    if (value < 0n || value > BigInt(pack.length)) throw new RdbError('invalid count');
     return Number(value);
   };
   let left = count();
@@ -174,7 +174,7 @@ function readPack(stream: Stream, first: Uint8Array, pack: Uint8Array): void {
     // Two nodes may have generated the same id.
     stream.add(id, pairs, stream.range(id, id, 1).length > 0);
   }
-  if (values.next().done !== true) throw new RdbError('more behind the end');
+  if (values.next().done !== true) throw new RdbError('trailing data');
 }
 
 /** Reads a stream into an empty collection. @param rdbType identifies the Redis version's encoding */
@@ -182,7 +182,7 @@ export function readStream(collection: Collection, reader: RdbReader, form: numb
   const stream = new Stream(collection);
   for (let left = reader.count(); left > 0; left--) readPack(stream, reader.string(), reader.string());
   const { length } = stream;
-  if (reader.u64() !== BigInt(length)) throw new RdbError('another length');
+  if (reader.u64() !== BigInt(length)) throw new RdbError('length mismatch');
   const lastId = readId(reader);
   let maxDeletedId = ID_MIN;
   let entriesAdded = length;
@@ -218,7 +218,7 @@ function skipProducers(reader: RdbReader): void {
 
 function readGroup(stream: Stream, reader: RdbReader, form: number): void {
   const name = byteString(reader.string());
-  if (stream.group(name) !== undefined) throw new RdbError('twice the same group');
+  if (stream.group(name) !== undefined) throw new RdbError('duplicate group');
   const lastId = readId(reader);
   const counted = (read: bigint): number => (read === u64Max ? READ_UNKNOWN : number48(read));
   // Redis did not track entries read before 7.0.
@@ -232,7 +232,7 @@ function readGroup(stream: Stream, reader: RdbReader, form: number): void {
   const give = (consumer: ByteString): void => {
     const id = byteString(reader.raw(idBytes));
     const delivered = pending.get(id);
-    if (delivered === undefined) throw new RdbError('nobody was given it');
+    if (delivered === undefined) throw new RdbError('consumer entry is not pending in the group');
     stream.setPending(name, { id, consumer, ...delivered });
     pending.delete(id);
   };
@@ -245,5 +245,5 @@ function readGroup(stream: Stream, reader: RdbReader, form: number): void {
   }
   // Entries that consumers released are pending without a consumer.
   if (form >= form88) for (let left = reader.count(); left > 0; left--) give('');
-  if (pending.size > 0) throw new RdbError('without a consumer');
+  if (pending.size > 0) throw new RdbError('pending entry without a consumer');
 }

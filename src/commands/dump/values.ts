@@ -108,7 +108,7 @@ function* ofNodes(reader: RdbReader, isPlain: boolean): Generator<Uint8Array> {
 
 function next(values: Iterator<Uint8Array>): Uint8Array {
   const { value, done } = values.next();
-  if (done === true) throw new RdbError('cut off');
+  if (done === true) throw new RdbError('truncated');
   return value;
 }
 
@@ -118,7 +118,7 @@ function time(value: bigint): number {
 
 function add(collection: Collection, name: Uint8Array, value: Uint8Array, expireAt = 0): void {
   const text = byteString(name);
-  if (collection.get(text) !== undefined) throw new RdbError('twice the same');
+  if (collection.get(text) !== undefined) throw new RdbError('duplicate element');
   collection.set(text, value, expireAt);
 }
 
@@ -133,7 +133,8 @@ function addScored(collection: Collection, values: Iterable<Uint8Array>): void {
 
 function addScore(collection: Collection, member: Uint8Array, score: number): void {
   const name = byteString(member);
-  if (Number.isNaN(score) || collection.get(name) !== undefined) throw new RdbError('no sorted set');
+  if (Number.isNaN(score) || collection.get(name) !== undefined)
+    throw new RdbError('invalid sorted set member');
   setScore(collection, name, score);
 }
 
@@ -168,7 +169,7 @@ function addExpiringPacked(hash: Collection, reader: RdbReader): void {
   for (let field = values.next(); field.done !== true; field = values.next()) {
     const value = next(values);
     const expireAt = parseInteger64(next(values));
-    if (expireAt === undefined) throw new RdbError('no time');
+    if (expireAt === undefined) throw new RdbError('invalid expiry time');
     add(hash, field.value, value, time(expireAt));
   }
 }
@@ -261,7 +262,7 @@ export function readValue(
   if (form === formString) return reader.string();
   const known =
     version === VERSION_VALKEY && form === formExpiringHashOfValkey ? hashOfValkey : forms.get(form);
-  if (known === undefined) throw new RdbError('no form that is known');
+  if (known === undefined) throw new RdbError('unknown RDB type');
   const collection = begin(known.kind);
   known.read(collection, reader);
   if (collection.size === 0) throw new RdbError('empty');

@@ -36,7 +36,7 @@ function getVersions(call: Call): void {
   const { statistics } = call.context;
   readShown(call.data, call.key, call.requestOptions, (error, read) => {
     if (error !== undefined || read === undefined) {
-      call.fail(error ?? new CodedError('unavailable', 'none', 'the read was answered with nothing'));
+      call.fail(error ?? new CodedError('unavailable', 'none', 'the read returned no result'));
       return;
     }
     if (read.versions.length === 0) statistics.keyspaceMisses++;
@@ -57,7 +57,7 @@ function contextOf(text: Uint8Array): Uint8Array {
   const isPossible = text.length > 0 && text.length <= contextTextMax;
   const bytes = !isPossible ? undefined : bytesOfBase64Url(byteString(text));
   if (bytes !== undefined) return bytes;
-  const message = 'the causal context is not one that DURE.GET gave; nothing was written; read the key again';
+  const message = 'the causal context was not returned by DURE.GET; nothing was written; read the key again';
   throw new CodedError('invalid', 'fail', message);
 }
 
@@ -109,7 +109,7 @@ function deleteVersions(call: Call): void {
 }
 
 const errorStep = errorReply(
-  `ERR expected key, step and argument, again and again, with a step of ${STEP_WORDS.join(', ')}; nothing was done`,
+  `ERR expected triples of key, step and argument, where step is one of ${STEP_WORDS.join(', ')}; nothing was done`,
 );
 const empty = new Uint8Array(0);
 

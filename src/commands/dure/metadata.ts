@@ -14,12 +14,12 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
     categories: 'read string fast',
     group: 'dure',
     since: '0.1.0',
-    summary: 'Get all values of a key, newest first, and the causal context to replace them with',
+    summary: 'Get all siblings of a key, newest first, and their causal context',
     complexity: 'O(S) for S siblings',
     syntax: 'key',
     order: 'read',
     differs:
-      'Replies `context` and `values`: a map in RESP3, names and values in turn in RESP2. No value: no such key. A collection is a value in JSON, as over HTTP.',
+      'Returns `context` and `values`, as a map in RESP3 and a flat array in RESP2. `values` is empty if the key does not exist. A collection is returned as JSON, as over HTTP.',
   },
   {
     name: 'dure.set',
@@ -29,13 +29,13 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
     categories: 'write string slow',
     group: 'dure',
     since: '0.1.0',
-    summary: 'Set the value of a key in place of those that a causal context has seen',
+    summary: 'Set the value of a key, replacing the versions covered by a causal context',
     complexity: 'O(S) for S siblings',
     syntax:
       'key value [CONTEXT context] [expiration=EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds]',
     order: 'write',
     differs:
-      'Without `CONTEXT` it has seen nothing, as SET. Under `last-write-wins` the context only puts the write above what was read.',
+      'Without `CONTEXT` it is a blind write, like `SET`. Under `last-write-wins`, the context only orders the write after the version that was read.',
   },
   {
     name: 'dure.del',
@@ -45,12 +45,12 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
     categories: 'write string slow',
     group: 'dure',
     since: '0.1.0',
-    summary: 'Delete the values of a key that a causal context has seen',
+    summary: 'Delete the versions of a key covered by a causal context',
     complexity: 'O(S) for S siblings',
     syntax: 'key CONTEXT context',
     order: 'write',
     differs:
-      'Replies OK, and not whether there was something. Without a context there is DEL, which deletes all that it sees itself.',
+      'Returns `OK` whether or not anything was deleted. To delete without a context use `DEL`, which reads the current versions and deletes them all.',
   },
   {
     name: 'dure.transact',
@@ -60,12 +60,12 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
     categories: 'write string slow transaction',
     group: 'dure',
     since: '0.1.0',
-    summary: 'Carry out steps on keys of one slot as a whole, if what they expect is so',
+    summary: 'Execute steps on keys of one slot atomically, if their preconditions hold',
     complexity: 'O(N) for N steps',
     syntax: '(step=key word argument)...',
     order: 'update',
     differs:
-      'Steps that expect something: `EXISTS`, `ABSENT`, `VERSION` (the context that DURE.GET gave), `VALUE` (these bytes). Steps that do something: `GET`, `SET`, `PEXPIRE` (milliseconds from now), `DEL`, `INCRBY`, `COMMAND` (a command on a collection in the form that the TypeScript client and HTTP send). One that needs no argument takes an empty one. Replies `failed`, the places of the steps that found something else, from 0 (then nothing is done), and `results`, one a step: the value of a GET, the sum of an INCRBY, else null. A map in RESP3. It replaces WATCH, MULTI and EXEC where connections are shared.',
+      'The preconditions are `EXISTS`, `ABSENT`, `VERSION` (a context returned by `DURE.GET`) and `VALUE` (exact bytes). The actions are `GET`, `SET`, `PEXPIRE` (milliseconds from now), `DEL`, `INCRBY` and `COMMAND` (a collection command, encoded as the TypeScript client and the HTTP API do). A step that needs no argument takes an empty string. Returns `failed` and `results`, as a map in RESP3. `failed` lists the zero-based indices of the steps that failed; if there are any, nothing was written. `results` has one entry per step: the value for `GET`, the sum for `INCRBY`, the reply for `COMMAND`, and otherwise null. Use it instead of `WATCH`, `MULTI` and `EXEC` on shared connections.',
   },
   {
     name: 'dure.consistency',
@@ -74,12 +74,12 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
     categories: 'fast connection',
     group: 'dure',
     since: '0.1.0',
-    summary: 'The policy of all requests of this connection, whatever the policies of keys say',
+    summary: 'Get or set a policy for this connection, overriding the policies of keys',
     complexity: 'O(1)',
     syntax: '[policy ...]',
     order: 'barrier',
     differs:
-      'Words of a policy (`PC/EC`, `R=1 W=3 STRICT`, `PA/EC SIBLINGS`); `DEFAULT` ends it; without arguments it tells. RESET ends it too.',
+      'Takes a policy such as `PC/EC`, `R=1 W=3 STRICT` or `PA/EC SIBLINGS`. `DEFAULT` or `RESET` removes the override. Without arguments, it returns the current override.',
   },
   {
     name: 'dure.with',
@@ -89,11 +89,11 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
     group: 'dure',
     since: '0.1.0',
     summary: 'Execute one command under a policy of its own',
-    complexity: 'That of the command',
+    complexity: 'Same as the wrapped command',
     syntax: 'policy... DO command [arg ...]',
     order: 'free',
     differs:
-      'A prefix: `DURE.WITH PC/EC DO GET key`. The words are those of `DURE.CONSISTENCY`, whose policy it takes the place of for this command; what they leave open (siblings, expiry) is as the policy of the key says. For commands that ask for data, whatever they reply is replied; others, and DURE.WITH itself, are refused. Order and statistics are those of the command; the prefix is counted beside it.',
+      'A command prefix: `DURE.WITH PC/EC DO GET key`. The policy has the syntax of `DURE.CONSISTENCY`, and replaces the connection policy for this command. Options that it does not specify (siblings, expiry) come from the policy of the key. Only commands that access data can be wrapped, and `DURE.WITH` cannot be nested. The reply, ordering and statistics are those of the wrapped command; the prefix is also counted separately.',
   },
   {
     name: 'dure.topology',
@@ -102,12 +102,12 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
     categories: 'slow',
     group: 'dure',
     since: '0.1.0',
-    summary: 'Who the members are and who owns what, or where a key lives',
+    summary: 'Return the cluster topology, or the replicas of a key',
     complexity: 'O(P) for P partitions',
     syntax: '[KEY key]',
     order: 'free',
     differs:
-      'A map with `epoch`, `phase` (`steady`; in a change `enrol`, `copy`, `switch`), the `change` under way with its `nodes` and `gone`, and `members`: maps with `state` (`owning`, `joining`, `leaving`), address, `zone`, `weight`, `live`, `primaries`, `replicas` and `replicas-next`. With KEY, for that key in the selected database: `slot`, `partition`, `owners` and `owners-next`, primary first. Maps are flat lists in RESP2.',
+      'Returns a map with `epoch`, `phase` (`steady`, or `enrol`, `copy` or `switch` during a membership change), the `change` in progress with its `nodes` and `gone`, and `members`. Each member is a map with `state` (`owning`, `joining` or `leaving`), its address, `zone`, `weight`, `live`, and the partition counts `primaries`, `replicas` and `replicas-next`. With `KEY`, it returns the `slot`, `partition`, `owners` and `owners-next` (primary first) of that key in the selected database. Maps are flat arrays in RESP2.',
   },
   {
     name: 'dure.policy',
@@ -116,7 +116,7 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
     categories: 'slow',
     group: 'dure',
     since: '0.1.0',
-    summary: 'A container for commands on the policies of key prefixes',
+    summary: 'A container for key prefix policy commands',
     complexity: 'Depends on subcommand',
     syntax: '',
     subcommands: [
@@ -127,12 +127,12 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
         categories: 'admin slow dangerous',
         group: 'dure',
         since: '0.1.0',
-        summary: 'All policies in force at this node, by prefix',
+        summary: 'List the policies in effect on this node, by prefix',
         complexity: 'O(N) for N policies',
         syntax: '',
         order: 'free',
         differs:
-          'A list of maps with `prefix` (empty for the default), `policy`, `origin` (`default`, `config`, `run-time`) and `set-at` (milliseconds since 1970; 0 unless set at run time).',
+          'Returns a list of maps with `prefix` (empty for the default), `policy`, `origin` (`default`, `config` or `run-time`) and `set-at` (Unix time in milliseconds, or 0 unless set at run time).',
       },
       {
         name: 'get',
@@ -141,11 +141,12 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
         categories: 'admin slow dangerous',
         group: 'dure',
         since: '0.1.0',
-        summary: 'The policy that applies to a key, or to a prefix as far as no longer one has its own',
+        summary: 'Return the policy with the longest prefix that matches a key or prefix',
         complexity: 'O(N) for N policies',
         syntax: 'prefix',
         order: 'free',
-        differs: 'One map as DURE.POLICY LIST has; its `prefix` says by which rule.',
+        differs:
+          'Returns one map in the format of `DURE.POLICY LIST`. Its `prefix` identifies the matching rule.',
       },
       {
         name: 'set',
@@ -154,12 +155,12 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
         categories: 'admin slow dangerous',
         group: 'dure',
         since: '0.1.0',
-        summary: 'Set the policy of a key prefix on all nodes, over what their configurations say',
-        complexity: 'One commit a node',
+        summary: 'Set the policy of a key prefix on all nodes, overriding their configuration files',
+        complexity: 'One commit per node',
         syntax: 'prefix policy...',
         order: 'barrier',
         differs:
-          'Words as in `DURE.CONSISTENCY`; the empty prefix is the default. Replies the nodes that made it durable and go by it (`acknowledged`) and those that did not answer (`missed`): they learn it when they are reached again. Kept over restarts.',
+          'The policy has the syntax of `DURE.CONSISTENCY`, and the empty prefix sets the default. Returns the nodes that have persisted and applied the change (`acknowledged`) and those that did not respond (`missed`), which receive it when they are reachable again. The change survives restarts.',
       },
       {
         name: 'unset',
@@ -168,11 +169,12 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
         categories: 'admin slow dangerous',
         group: 'dure',
         since: '0.1.0',
-        summary: 'Take back what was set for a key prefix: the configurations of the nodes apply again',
-        complexity: 'One commit a node',
+        summary: 'Remove the run-time policy of a key prefix, so that the configuration files apply again',
+        complexity: 'One commit per node',
         syntax: 'prefix',
         order: 'barrier',
-        differs: 'Replies as DURE.POLICY SET. A policy of a configuration cannot be unset, only overruled.',
+        differs:
+          'The reply is that of `DURE.POLICY SET`. A policy from a configuration file can be overridden but not unset.',
       },
       {
         name: 'help',

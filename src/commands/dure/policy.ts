@@ -51,7 +51,7 @@ function get(call: Call): void {
 function change(call: Call, policy: Policy | undefined): void {
   call.node.setPolicy(prefixOf(call), policy, (error, done) => {
     if (error !== undefined || done === undefined) {
-      call.fail(error ?? new CodedError('unavailable', 'unknown', 'the change was answered with nothing'));
+      call.fail(error ?? new CodedError('unavailable', 'unknown', 'the change returned no result'));
       return;
     }
     const { acknowledged, missed } = done;

@@ -98,7 +98,7 @@ function rename(call: Call, onlyIfNone: boolean, none: RespValue = ERROR_NO_KEY)
   const { statistics } = call.context;
   call.data.readVersions(call.key, call.requestOptions, (error, read) => {
     if (error !== undefined || read === undefined) {
-      call.fail(error ?? new CodedError('unavailable', 'none', 'the read was answered with nothing'));
+      call.fail(error ?? new CodedError('unavailable', 'none', 'the read returned no result'));
       return;
     }
     const { versions, context } = read;

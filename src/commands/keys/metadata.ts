@@ -22,7 +22,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key...',
     order: 'update',
     differs:
-      'Keys of one slot are deleted atomically ([limits](transactions.md#commands-of-several-keys)); different slots independently.',
+      'Keys in one slot are deleted atomically ([limits](../coding/transactions.md)). Different slots are independent.',
   },
   {
     name: 'unlink',
@@ -52,7 +52,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of keys to check',
     syntax: 'key...',
     order: 'read',
-    differs: 'Keys of one slot are read as a snapshot; different slots independently.',
+    differs: 'Keys in one slot are read as a snapshot. Different slots are independent.',
   },
   {
     name: 'type',
@@ -80,7 +80,8 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of keys that will be touched',
     syntax: 'key...',
     order: 'read',
-    differs: 'Counts the keys that are there. Reading them is the touch, where the engine notes use.',
+    differs:
+      'Counts the keys that exist. It reads them, which counts as an access in engines that track access times.',
   },
   {
     name: 'expire',
@@ -94,7 +95,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: 'key seconds [condition=NX|XX|GT|LT]',
     order: 'update',
-    differs: 'A time of expiry after the year 10889 becomes that moment.',
+    differs: 'An expiry time beyond the year 10889 is clamped to that limit.',
   },
   {
     name: 'pexpire',
@@ -108,7 +109,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: 'key milliseconds [condition=NX|XX|GT|LT]',
     order: 'update',
-    differs: 'A time of expiry after the year 10889 becomes that moment.',
+    differs: 'An expiry time beyond the year 10889 is clamped to that limit.',
   },
   {
     name: 'expireat',
@@ -122,7 +123,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: 'key unix-time-seconds [condition=NX|XX|GT|LT]',
     order: 'update',
-    differs: 'A time of expiry after the year 10889 becomes that moment.',
+    differs: 'An expiry time beyond the year 10889 is clamped to that limit.',
   },
   {
     name: 'pexpireat',
@@ -136,7 +137,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: 'key unix-time-milliseconds [condition=NX|XX|GT|LT]',
     order: 'update',
-    differs: 'A time of expiry after the year 10889 becomes that moment.',
+    differs: 'An expiry time beyond the year 10889 is clamped to that limit.',
   },
   {
     name: 'ttl',
@@ -218,7 +219,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key newkey',
     order: 'update',
     differs:
-      'Atomic within a slot. Across slots it is not: the new key is written, then the old one deleted if it still is what was copied. In between others see both. If another client writes the old key meanwhile, it stays, as if written after the rename. A key with several siblings is refused (`SIBLINGS`): only one of them would be renamed.',
+      'Atomic within a slot. Across slots it writes the new key and then deletes the old one if that is unchanged, so other clients can see both in between. If another client writes the old key in the meantime, it is kept, as if written after the rename. A key with several siblings is rejected (`SIBLINGS`), because only one of them would be renamed.',
   },
   {
     name: 'renamenx',
@@ -232,7 +233,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the length of the value',
     syntax: 'key newkey',
     order: 'update',
-    differs: 'As `RENAME`; the new key is written only if it is not there, at its coordinator.',
+    differs: 'As `RENAME`. The coordinator of the new key checks that it does not exist.',
   },
   {
     name: 'move',
@@ -246,7 +247,8 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the length of the value',
     syntax: 'key db',
     order: 'update',
-    differs: 'The key is copied, then deleted: others may see both for a moment.',
+    differs:
+      'Not atomic: the key is copied and then deleted, so other clients can briefly see both, and both may remain after a crash.',
   },
   {
     name: 'copy',
@@ -261,7 +263,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'source destination [DB destination-db] [REPLACE]',
     order: 'update',
     differs:
-      'Atomic within a slot. Source and destination may also lie in different slots. Of siblings the value that GET shows is copied.',
+      'Atomic within a slot. Source and destination may also be in different slots. If the source has siblings, the value that `GET` returns is copied.',
   },
   {
     name: 'scan',
@@ -272,11 +274,11 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     group: 'generic',
     since: '2.8.0',
     summary: 'Incrementally iterate the keys space',
-    complexity: 'O(N) where N is the count, for each page',
+    complexity: 'O(N) per page, where N is COUNT',
     syntax: 'cursor [MATCH pattern] [COUNT count] [TYPE type]',
     order: 'barrier',
     differs:
-      'Walks the whole cluster; a cursor can be used at any node and does not expire. A key that is there all the time is returned at least once. `COUNT` over 10,000 counts as 10,000. Negative cursors are invalid. A pattern has at most 1024 bytes. A cluster client that walks over every master meets each key once at each: let a plain client walk, at any node.',
+      'Scans the whole cluster. A cursor is valid on any node and does not expire. A key that exists throughout the scan is returned at least once. `COUNT` is capped at 10,000, negative cursors are invalid, and a pattern is limited to 1024 bytes. A cluster client that scans every master receives each key from each of them, so scan with a non-cluster client on any one node.',
   },
   {
     name: 'keys',
@@ -291,7 +293,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'pattern',
     order: 'barrier',
     differs:
-      'Walks the whole cluster, at whatever node: a cluster client that asks every master gets each key from each. More than 1,000,000 keys are an error: use `SCAN`. A pattern has at most 1024 bytes.',
+      'Scans the whole cluster from any node, so a cluster client that queries every master receives each key from each of them. More than 1,000,000 matches is an error: use `SCAN`. A pattern is limited to 1024 bytes.',
   },
   {
     name: 'randomkey',
@@ -305,7 +307,8 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: '',
     order: 'barrier',
-    differs: 'A key near a random place of the ring: keys that follow a long gap come somewhat more often.',
+    differs:
+      'Returns a key near a random ring position, so keys that follow a long gap are somewhat more likely.',
   },
   {
     name: 'object',
@@ -332,7 +335,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
         syntax: 'key',
         order: 'read',
         differs:
-          'Told from the value alone, by the limits that Redis 7.2 has where nobody changed them; so a short string made by `APPEND` is not `raw` for that.',
+          'Derived from the current value, using the default thresholds of Redis 7.2. For example, a short string built with `APPEND` is not reported as `raw`.',
       },
       {
         name: 'freq',
@@ -347,7 +350,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(1)',
         syntax: 'key',
         order: 'read',
-        differs: 'Known only to a memory engine with an LFU policy, on a node that holds the key.',
+        differs: 'Available only with the memory engine and an LFU policy, on a replica of the key.',
       },
       {
         name: 'idletime',
@@ -362,7 +365,8 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(1)',
         syntax: 'key',
         order: 'read',
-        differs: 'Known only to a memory engine, on a node that holds the key; otherwise an error.',
+        differs:
+          'Available only with the memory engine, on a replica of the key. Otherwise it returns an error.',
       },
       {
         name: 'refcount',
@@ -407,7 +411,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'numreplicas timeout',
     order: 'barrier',
     differs:
-      'Counts the replicas beside the coordinator that made the writes of this connection durable, the least over all writes since its last answered `WAIT`. It also ends when no more acknowledgements can come. Without a write before it: how many other replicas are live.',
+      'Counts the replicas, excluding the coordinator, that have acknowledged every write of this connection since its last completed `WAIT`. It also returns when no more acknowledgements can arrive. Without a preceding write, it returns the number of other live replicas.',
   },
   {
     name: 'waitaof',
@@ -417,11 +421,11 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     categories: 'slow connection',
     group: 'generic',
     since: '7.2.0',
-    summary: 'Wait until the writes of the connection are on the disks of replicas',
+    summary: 'Wait until the writes of the connection are on disk at the replicas',
     complexity: 'O(1)',
     syntax: 'numlocal:integer numreplicas timeout',
     order: 'barrier',
     differs:
-      'As `WAIT`, where `storage.durability` is `always`; else it is refused. The node that coordinated a write counts as the local one.',
+      'As `WAIT` if `storage.durability` is `always`, and otherwise an error. The coordinator of a write counts as the local node.',
   },
 ];

@@ -15,7 +15,7 @@ const errorNoFrequency = errorReply(
   'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.',
 );
 const errorNoIdleTime = errorReply(
-  'ERR idle time is not tracked here: only a memory engine with an LRU policy that holds a replica of the key does',
+  'ERR idle time is not tracked here: it requires the memory engine, on a replica of the key',
 );
 /** Estimated overhead of a row in the memory engine: a Map entry and two object headers. */
 const rowOverheadBytes = 96;

@@ -3,9 +3,9 @@
 import type { CommandSpec } from '../core/command.ts';
 
 const complexity =
-  'O(N+M*log(M)) where N is the number of elements and M the number of returned ones, and a read of each key that a pattern names';
+  'O(N+M*log(M)) where N is the number of elements and M the number returned, plus one read for each key that a pattern refers to';
 const differs =
-  'The keys that `BY` and `GET` name may lie in any slots, but for a transaction or script. `ALPHA` compares bytes, whatever the language. What is not sorted comes in its own order, sets in that of bytes. With several `GET`, elements times patterns may be 1,000,000 at most. The values that `BY` or `GET` find may be 512 MiB together.';
+  'The keys that `BY` and `GET` refer to may be in any slot, except in a transaction or script. `ALPHA` compares bytes and ignores the locale. Unsorted results keep their stored order, which is byte order for sets. With several `GET` options, elements times patterns is limited to 1,000,000. The values read by `BY` or `GET` are limited to 512 MiB in total.';
 
 export const SORT_COMMANDS: readonly CommandSpec[] = [
   {
@@ -26,7 +26,7 @@ export const SORT_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'key [by-pattern=BY pattern] [limit=LIMIT offset count] [get-pattern=GET pattern]... [order=ASC|DESC] [sorting=ALPHA] [STORE destination]',
     order: 'update',
-    differs: `${differs} Atomic if all keys lie in one slot (the hash tag of a pattern stands before its star) and elements times patterns are at most 5,000. Otherwise the keys are read one by one, and the result is stored afterwards.`,
+    differs: `${differs} Atomic if all keys are in one slot (the hash tag of each pattern precedes its asterisk) and elements times patterns is at most 5,000. Otherwise the keys are read one by one, and the result is stored afterwards.`,
   },
   {
     name: 'sort_ro',
@@ -36,7 +36,7 @@ export const SORT_COMMANDS: readonly CommandSpec[] = [
     categories: 'read set sortedset list slow dangerous',
     group: 'generic',
     since: '7.0.0',
-    summary: 'Sort the elements of a list, set or sorted set, and store nothing',
+    summary: 'Sort the elements of a list, set or sorted set (read-only)',
     complexity,
     syntax:
       'key [by-pattern=BY pattern] [limit=LIMIT offset count] [get-pattern=GET pattern]... [order=ASC|DESC] [sorting=ALPHA]',

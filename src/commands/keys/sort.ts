@@ -31,7 +31,7 @@ const errorGet = errorReply('ERR GET option of SORT denied due to insufficient A
 /** Limits the reply, which is built in memory and grows by one value per element for each GET. */
 const valuesMax = 1_000_000;
 const errorManyValues = errorReply(
-  `ERR SORT with several GET may give ${valuesMax} values; ask for less with LIMIT`,
+  `ERR SORT with several GET options may return at most ${valuesMax} values; use LIMIT`,
 );
 const noBytes = new Uint8Array(0);
 

@@ -71,7 +71,7 @@ function doctor({ context }: Call): RespValue {
   const { latencyEvents: events } = context.statistics;
   if (events.names.length === 0) {
     return new VerbatimReply(
-      `Nothing took ${events.leastMs} ms or more since the last reset. LATENCY HISTOGRAM has how long each command takes.\n`,
+      `Nothing took ${events.leastMs} ms or more since the last reset. LATENCY HISTOGRAM shows the latency of each command.\n`,
     );
   }
   const told = events.names.map((name) => {
@@ -84,8 +84,8 @@ function doctor({ context }: Call): RespValue {
   const own = commands.filter(({ at }) => busy.has(at) || busy.has(at + 1)).length;
   const advice =
     commands.length === 0
-      ? 'The process was busy, or did not get a processor: see how much else runs on this machine.\n'
-      : `In ${own} of ${commands.length} seconds with slow commands this process was busy itself; in the others it waited for other nodes or the disk. SLOWLOG GET has the commands, "dure status" how the nodes are.\n`;
+      ? 'The event loop was blocked, or the process was not scheduled: check what else runs on this machine.\n'
+      : `In ${own} of ${commands.length} seconds with slow commands this process was busy itself; in the others it waited for other nodes or the disk. SLOWLOG GET lists the commands, and "dure status" shows the health of the nodes.\n`;
   return new VerbatimReply([...told, advice].join(''));
 }
 

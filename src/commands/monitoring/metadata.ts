@@ -34,7 +34,7 @@ const latency = container('latency', '2.8.13', 'A container for latency diagnost
     ...{ ...ofAdmin, name: 'latest', arity: 2, since: '2.8.13', syntax: '', tips: special },
     summary: 'Return the latest latency samples for all events',
     differs:
-      'Of this node. Events are `command` (one that took `latency-monitor-threshold`, 10 ms, or more to answer) and `event-loop` (the process was busy with something else, or did not run for so long).',
+      'Per node. The events are `command` (a command took at least `latency-monitor-threshold`, by default 10 ms) and `event-loop` (the process was blocked or not scheduled for that long).',
   },
   {
     ...{ ...ofAdmin, name: 'history', arity: 3, since: '2.8.13', syntax: 'event', tips: special },
@@ -43,12 +43,13 @@ const latency = container('latency', '2.8.13', 'A container for latency diagnost
   {
     ...{ ...ofAdmin, name: 'graph', arity: 3, since: '2.8.13', syntax: 'event', tips: special },
     summary: 'Return a latency graph for the event',
-    differs: 'A line a sample, the latest last.',
+    differs: 'Prints one line per sample, oldest first.',
   },
   {
     ...{ ...ofAdmin, name: 'histogram', arity: -2, since: '7.0.0', syntax: '[command]...', tips: special },
     summary: 'Return the cumulative distribution of latencies of a subset of commands or all',
-    differs: 'One call in eight is timed, until it was answered; counts are scaled up from those.',
+    differs:
+      'One call in eight is timed, from start to reply, and the counts are scaled up from that sample.',
   },
   {
     ...{
@@ -63,12 +64,12 @@ const latency = container('latency', '2.8.13', 'A container for latency diagnost
   },
   {
     ...{ ...ofAdmin, name: 'doctor', arity: 2, since: '2.8.13', syntax: '', tips: special },
-    summary: 'Say in words what is known of latency',
+    summary: 'Return a human-readable latency report',
   },
 ]);
 
 const untilAnswered =
-  'Of this node, the last 128 that took 10 ms or more, until they were answered: waiting for other nodes is in it, waiting for an element (`BLPOP`) is not. Of commands that wait for no other node one in eight is timed.';
+  'Per node. By default it keeps the last 128 commands that took at least 10 ms from start to reply. That includes waiting for other nodes; blocking commands (`BLPOP`) are not logged. Commands that wait for no other node are sampled, one in eight.';
 
 const slowlog = container(
   'slowlog',
@@ -78,17 +79,17 @@ const slowlog = container(
     {
       ...{ ...ofLog, name: 'get', arity: -2, since: '2.2.12', syntax: '[count]' },
       tips: `${onAll} nondeterministic_output`,
-      summary: 'Return the commands that took longest to answer, the last first',
+      summary: 'Return the slow log entries, newest first',
       differs: untilAnswered,
     },
     {
       ...{ ...ofLog, name: 'len', arity: 2, since: '2.2.12', syntax: '' },
       tips: `${onAll} response_policy:agg_sum nondeterministic_output`,
-      summary: 'Return how many commands are in the slow log',
+      summary: 'Return the number of entries in the slow log',
     },
     {
       ...{ ...ofLog, name: 'reset', arity: 2, since: '2.2.12', syntax: '', tips: resets },
-      summary: 'Forget the slow log',
+      summary: 'Clear the slow log',
     },
   ],
   '6.2.0',
@@ -100,18 +101,18 @@ const commandlog = container('commandlog', '8.1.0', 'A container for command log
   {
     ...{ ...ofLog, name: 'get', arity: 4, since: '8.1.0', syntax: `count ${logType}` },
     tips: `${onAll} nondeterministic_output`,
-    summary: 'Return the entries of a command log, the last first',
+    summary: 'Return the entries of a command log, newest first',
     differs:
-      'Of this node. `slow` is what `SLOWLOG` has; requests and replies are large from 128 KiB on (`commandlog-request-larger-than`, `commandlog-reply-larger-than`). The size of a long list is estimated. Of commands that wait for no other node one in eight is looked at.',
+      'Per node. `slow` is the same log as `SLOWLOG`. By default, requests and replies of 128 KiB or more are large (`commandlog-request-larger-than`, `commandlog-reply-larger-than`). The size of a long array is estimated. Commands that wait for no other node are sampled, one in eight.',
   },
   {
     ...{ ...ofLog, name: 'len', arity: 3, since: '8.1.0', syntax: logType },
     tips: `${onAll} response_policy:agg_sum nondeterministic_output`,
-    summary: 'Return how many entries a command log has',
+    summary: 'Return the number of entries in a command log',
   },
   {
     ...{ ...ofLog, name: 'reset', arity: 3, since: '8.1.0', syntax: logType, tips: resets },
-    summary: 'Forget a command log',
+    summary: 'Clear a command log',
   },
 ]);
 
@@ -120,23 +121,23 @@ const hotkeys = container('hotkeys', '8.6.0', 'A container for hotkeys tracking 
     ...{ ...ofAdmin, name: 'start', arity: -5, since: '8.6.0', tips: special },
     syntax:
       'METRICS count [CPU] [NET] [COUNT k:integer] [DURATION seconds] [SAMPLE ratio:integer] [SLOTS count slot:integer...]',
-    summary: 'Begin to count which keys cost most',
+    summary: 'Start tracking hot keys',
     differs:
-      'At this node. `CPU` is the time until commands were answered, and waiting for other nodes is in it. Slots of other nodes may be named.',
+      'Per node. `CPU` measures the time from start to reply, including waiting for other nodes. `SLOTS` may name slots of other nodes.',
   },
   {
     ...{ ...ofAdmin, name: 'stop', arity: 2, since: '8.6.0', syntax: '', tips: special },
-    summary: 'End the counting; what was counted stays',
+    summary: 'Stop tracking hot keys, and keep the results',
   },
   {
     ...{ ...ofAdmin, name: 'get', arity: 2, since: '8.6.0', syntax: '', tips: special },
-    summary: 'Return the keys that cost most, and how much was counted',
+    summary: 'Return the hottest keys and the tracking totals',
     differs:
-      'As Redis answers it, from `HOTKEYS START` on; null before. Only keys that the user may use are shown.',
+      'Uses the reply format of Redis, and returns null before `HOTKEYS START`. Lists only keys that the user may access.',
   },
   {
     ...{ ...ofAdmin, name: 'reset', arity: 2, since: '8.6.0', syntax: '', tips: special },
-    summary: 'Forget what was counted',
+    summary: 'Discard the hot key results',
   },
 ]);
 

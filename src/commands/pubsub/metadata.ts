@@ -15,7 +15,8 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of channels to subscribe to.',
     syntax: 'channel...',
     order: 'barrier',
-    differs: 'Gets what is published at any node, see [publish and subscribe](publish-subscribe.md).',
+    differs:
+      'Receives messages published on any node: see [publish and subscribe](../coding/publish-subscribe.md).',
   },
   {
     name: 'unsubscribe',
@@ -41,7 +42,7 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of patterns the client is already subscribed to.',
     syntax: 'pattern...',
     order: 'barrier',
-    differs: 'As `SUBSCRIBE`. A pattern has at most 1024 bytes.',
+    differs: 'As `SUBSCRIBE`. A pattern is limited to 1024 bytes.',
   },
   {
     name: 'punsubscribe',
@@ -70,7 +71,7 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
     syntax: 'channel message',
     order: 'after-writes',
     differs:
-      'Answers the receivers on all nodes that are reached. Channel and message have at most 7 MiB together.',
+      'Returns the number of receivers on all reachable nodes. Channel and message are limited to 7 MiB in total.',
   },
   {
     name: 'ssubscribe',
@@ -85,7 +86,7 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of shard channels to subscribe to.',
     syntax: 'shardchannel...',
     order: 'barrier',
-    differs: 'Every node takes it for every channel, and the channels may lie in several slots.',
+    differs: 'Any node accepts any channel, and the channels may be in different slots.',
   },
   {
     name: 'sunsubscribe',
@@ -138,7 +139,7 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
           'O(N) where N is the number of active channels, and assuming constant time pattern matching (relatively short channels and patterns)',
         syntax: '[pattern]',
         order: 'free',
-        differs: 'Those of the whole cluster.',
+        differs: 'Covers the whole cluster.',
       },
       {
         name: 'numsub',
@@ -151,7 +152,8 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(N) for the NUMSUB subcommand, where N is the number of requested channels',
         syntax: '[channel...]',
         order: 'free',
-        differs: 'Subscribers in the whole cluster: ask one node, and do not add up.',
+        differs:
+          'Counts subscribers across the whole cluster, so query one node instead of summing over nodes.',
       },
       {
         name: 'numpat',
@@ -160,11 +162,11 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
         categories: 'pubsub slow',
         group: 'pubsub',
         since: '2.8.0',
-        summary: 'Get the count of unique patterns pattern subscriptions',
+        summary: 'Get the count of unique pattern subscriptions',
         complexity: 'O(1)',
         syntax: '',
         order: 'free',
-        differs: 'Those of the whole cluster.',
+        differs: 'Covers the whole cluster.',
       },
       {
         name: 'shardchannels',
@@ -178,7 +180,7 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
           'O(N) where N is the number of active shard channels, and assuming constant time pattern matching (relatively short shard channels).',
         syntax: '[pattern]',
         order: 'free',
-        differs: 'Those of the whole cluster.',
+        differs: 'Covers the whole cluster.',
       },
       {
         name: 'shardnumsub',
@@ -192,7 +194,7 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
         syntax: '[shardchannel...]',
         order: 'free',
         differs:
-          'Subscribers in the whole cluster, told by the master of the slot alone; others answer 0, so that clients of a cluster can add up.',
+          'Only the master of the slot reports the cluster-wide count. Other nodes return 0, so that cluster clients can sum the replies.',
       },
       {
         name: 'help',

@@ -77,7 +77,7 @@ export function decodeScript(given: readonly Uint8Array[]): ScriptRun {
   const rights = readCallerRights(head);
   const source = given[1];
   if (source === undefined || given.length < keyCount + 2 || database >= DATABASE_COUNT) {
-    throw new CodedError('protocol', 'fail', 'a script that makes no sense; nothing was written');
+    throw new CodedError('protocol', 'fail', 'malformed script request; nothing was written');
   }
   return {
     script: { sha, source },

@@ -38,10 +38,12 @@ const errorKeysNegative = errorReply("ERR Number of keys can't be negative");
 export const ERROR_NOT_BUSY: ErrorReply = errorReply('NOTBUSY No scripts in execution right now.');
 const errorFlush = errorReply('ERR SCRIPT FLUSH only support SYNC|ASYNC option');
 const errorDebug = errorReply('ERR Use SCRIPT DEBUG YES/SYNC/NO');
-const errorNoDebugger = errorReply('ERR there is no debugger for scripts here; try the script on a Redis');
+const errorNoDebugger = errorReply(
+  'ERR script debugging is not supported; debug the script on a Redis server',
+);
 const errorFull = errorReply('OOM too many scripts are loaded; SCRIPT FLUSH drops them all');
 const errorTooLarge = errorReply(
-  `ERR a script, its keys and arguments may have ${TRANSACTION_BYTES_MAX} bytes together; nothing was done`,
+  `ERR a script, its keys and arguments may have at most ${TRANSACTION_BYTES_MAX} bytes in total; nothing was done`,
 );
 const noBytes = new Uint8Array(0);
 
@@ -137,7 +139,7 @@ function send(call: Call, key: ByteString, script: ScriptRun): void {
     if (progress !== undefined) session.noteWrite(progress);
     if (error !== undefined) call.fail(error);
     else if (reply instanceof Uint8Array) answer(call, decodeScriptResult(reply));
-    else call.fail(new CodedError('protocol', 'unknown', 'a script was answered with no reply'));
+    else call.fail(new CodedError('protocol', 'unknown', 'the coordinator returned no script result'));
   });
 }
 

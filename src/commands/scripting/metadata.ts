@@ -10,7 +10,7 @@ const bySource = 'script numkeys:integer [key...] [arg...]';
 const byHash = 'sha1 numkeys:integer [key...] [arg...]';
 const flags = 'noscript stale skip_monitor no_mandatory_keys movablekeys';
 const differs =
-  'All keys of a script lie in one slot. A script that takes more than 50 ms (`limits.scriptTimeMs`) is ended, and stores nothing: see [scripts](scripts.md).';
+  'All keys of a script must be in one slot. A script that ends with an error keeps its earlier writes, as in Redis. One that exceeds `limits.scriptTimeMs` (50 ms by default) is aborted and writes nothing. See [scripts](../coding/scripts.md).';
 
 const common = { categories: 'slow scripting', group: 'scripting' };
 
@@ -87,7 +87,7 @@ export const SCRIPTS_COMMANDS: readonly CommandSpec[] = [
         summary: 'Set the debug mode for executed scripts',
         complexity: 'O(1)',
         syntax: '(mode=YES|SYNC|NO)',
-        differs: 'There is no debugger: `YES` and `SYNC` are refused.',
+        differs: 'There is no debugger: `YES` and `SYNC` are rejected.',
       },
       {
         ...common,
@@ -130,7 +130,7 @@ export const SCRIPTS_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(1)',
         syntax: '',
         differs:
-          'Always `NOTBUSY`: a script ends by itself after `limits.scriptTimeMs`, before the node reads on.',
+          'Always returns `NOTBUSY`: a script is aborted after `limits.scriptTimeMs`, before the node reads another command.',
       },
       {
         ...common,

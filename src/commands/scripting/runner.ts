@@ -33,7 +33,7 @@ const errorUnknown = errorReply('ERR Unknown Redis command called from script');
 const errorArity = errorReply('ERR Wrong number of args calling Redis command from script');
 const errorNotAllowed = errorReply('ERR This Redis command is not allowed from script');
 const errorReadOnly = errorReply('ERR Write commands are not allowed from read-only scripts.');
-const errorSelect = errorReply('ERR a script is of one database: SELECT it before EVAL');
+const errorSelect = errorReply('ERR a script cannot change the database: SELECT it before EVAL');
 export const ERROR_SCRIPT_SLOT: ErrorReply = errorReply(
   'CROSSSLOT the keys of a script must lie in one slot; give them a common {tag}, as in {user7}:cart and {user7}:total',
 );
@@ -141,9 +141,9 @@ class CommandHost implements ScriptHost<RespValue> {
 function refusalOf({ fullName, takesPolicy }: Command): ErrorReply {
   const name = fullName.toUpperCase().replace('|', ' ');
   if (!takesPolicy)
-    return errorReply(`ERR ${name} is not allowed from script; send it as a command of its own`);
+    return errorReply(`ERR ${name} is not allowed from script; send it as a separate command`);
   return errorReply(
-    `ERR ${name} is not allowed from script: it concerns all keys, and a script those of one slot`,
+    `ERR ${name} is not allowed from script: it concerns all keys, and a script is limited to one slot`,
   );
 }
 

@@ -9,7 +9,7 @@ const errorTimeout = errorReply('ERR timeout is not an integer or out of range')
 const errorLocal = errorReply('ERR value is out of range, value must between 0 and 1');
 const errorNotPositive = errorReply('ERR value is out of range, must be positive');
 const errorDurability = errorReply(
-  'ERR WAITAOF needs storage.durability: always; without it a write is acknowledged before it is on the disk, and WAIT tells how many replicas have it',
+  'ERR WAITAOF needs storage.durability: always; otherwise writes are acknowledged before they reach the disk; use WAIT to count the replicas that have them',
 );
 const errorTimeoutNegative = errorReply('ERR timeout is negative');
 

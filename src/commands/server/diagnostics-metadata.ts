@@ -36,10 +36,10 @@ function container(
 
 const onShards = 'request_policy:all_shards response_policy:special';
 
-const acl = container('acl', '6.0.0', 'A container for commands about users', [
+const acl = container('acl', '6.0.0', 'A container for access control commands', [
   {
     ...{ ...ofAnybody, name: 'cat', arity: -2, since: '6.0.0', syntax: '[category]' },
-    summary: 'List the categories of commands, or the commands of one',
+    summary: 'List the ACL categories, or the commands in one category',
   },
   {
     ...ofAnybody,
@@ -47,43 +47,50 @@ const acl = container('acl', '6.0.0', 'A container for commands about users', [
     arity: 2,
     since: '6.0.0',
     syntax: '',
-    summary: 'Return the name of the user',
+    summary: 'Return the username of the connection',
   },
   {
     ...{ ...ofAnybody, name: 'genpass', arity: -2, since: '6.0.0', syntax: '[bits:integer]' },
-    summary: 'Make a random password',
+    summary: 'Generate a random password',
   },
-  { ...ofAdmin, name: 'list', arity: 2, since: '6.0.0', syntax: '', summary: 'List what the users may do' },
-  { ...ofAdmin, name: 'users', arity: 2, since: '6.0.0', syntax: '', summary: 'List the names of the users' },
+  {
+    ...ofAdmin,
+    name: 'list',
+    arity: 2,
+    since: '6.0.0',
+    syntax: '',
+    summary: 'List the users and their rules',
+  },
+  { ...ofAdmin, name: 'users', arity: 2, since: '6.0.0', syntax: '', summary: 'List the usernames' },
   {
     ...{ ...ofAdmin, name: 'getuser', arity: 3, since: '6.0.0', syntax: 'username' },
-    summary: 'Tell what a user may do',
+    summary: 'Return the rules of a user',
   },
   {
     ...{ ...ofAdmin, name: 'setuser', arity: -3, since: '6.0.0', syntax: 'username [rule]...' },
     order: 'barrier',
-    summary: 'Make a user, or change the rights of one',
+    summary: 'Create a user, or change its rules',
     differs:
-      'Holds on all nodes and is kept, see [users](users.md). Where a node was not reached the reply is no `OK` alone: it names the node. `configpass` gives the password of the configuration.',
+      'Applies to all nodes and is persisted: see [users](../operating/users.md). If a node was unreachable, the reply is `OK` followed by its name. The rule `configpass` accepts the password from the configuration.',
   },
   {
     ...{ ...ofAdmin, name: 'deluser', arity: -3, since: '6.0.0', syntax: 'username...' },
     order: 'barrier',
     summary: 'Delete users, and close their connections',
-    differs: 'On all nodes. Where one was not reached the reply is the error `MISSED`, which names it.',
+    differs: 'Applies to all nodes. If a node was unreachable, the reply is a `MISSED` error that names it.',
   },
   {
     ...{ ...ofAdmin, name: 'save', arity: 2, since: '6.0.0', syntax: '' },
-    summary: 'Does nothing: what is set is kept',
+    summary: 'Do nothing: users are persisted when they are changed',
   },
   {
     ...{ ...ofAdmin, name: 'dryrun', arity: -4, since: '7.0.0', syntax: 'username command [arg]...' },
-    summary: 'Tell whether a user may give a command',
+    summary: 'Check whether a user may run a command',
   },
   {
     ...{ ...ofAdmin, name: 'log', arity: -2, since: '6.0.0', syntax: '[operation=count|RESET]' },
-    summary: 'List what users were not allowed to do',
-    differs: 'At this node. What a script was refused is noted where it ran, without `client-info`.',
+    summary: 'List recent permission denials',
+    differs: 'Per node. A denial inside a script is logged on the node that ran the script.',
   },
   ...REFUSED_OF_ACL,
   { ...help, since: '6.0.0' },
@@ -93,7 +100,7 @@ const modules = container('module', '4.0.0', 'A container for module commands', 
   {
     ...{ ...ofAdmin, name: 'list', arity: 2, flags: 'admin noscript', since: '4.0.0', syntax: '' },
     tips: 'nondeterministic_output_order',
-    summary: 'List all modules: there are none',
+    summary: 'List the loaded modules (always empty)',
   },
   ...REFUSED_OF_MODULE,
   { ...help, since: '5.0.0' },
@@ -104,9 +111,10 @@ export const DIAGNOSTICS_COMMANDS: readonly CommandSpec[] = [
   modules,
   {
     ...{ ...ofAdmin, name: 'debug', arity: -2, since: '1.0.0', syntax: '' },
-    summary: 'Tell how a key is kept: `DEBUG OBJECT key`',
+    summary: 'Describe how a key is stored: `DEBUG OBJECT key`',
     order: 'barrier',
-    differs: 'Only `OBJECT`; all others are refused, as by a Redis that does not allow them.',
+    differs:
+      'Only `OBJECT` is supported. Other subcommands are rejected, as by a Redis server with `DEBUG` disabled.',
   },
   {
     ...{
@@ -117,7 +125,7 @@ export const DIAGNOSTICS_COMMANDS: readonly CommandSpec[] = [
       categories: 'read fast',
       since: '5.0.0',
     },
-    summary: 'Return the version in a line',
+    summary: 'Return the server version',
     syntax: '[VERSION version:integer]',
   },
 ];
@@ -127,7 +135,7 @@ export const MEMORY_DIAGNOSTICS: readonly CommandSpec[] = [
   {
     ...{ ...asked, name: 'doctor', arity: 2, flags: '', categories: 'slow', since: '4.0.0', syntax: '' },
     tips: `nondeterministic_output ${onShards}`,
-    summary: 'Say in words how much memory the process has and what for',
+    summary: 'Return a human-readable memory report',
   },
   {
     ...{
@@ -140,17 +148,17 @@ export const MEMORY_DIAGNOSTICS: readonly CommandSpec[] = [
       syntax: '',
     },
     tips: `nondeterministic_output ${onShards}`,
-    summary: 'Show the statistics of the allocator: there are none',
+    summary: 'Return allocator statistics (not available)',
   },
   {
     ...{ ...asked, name: 'purge', arity: 2, flags: '', categories: 'slow', since: '4.0.0', syntax: '' },
     tips: 'request_policy:all_shards response_policy:all_succeeded',
-    summary: 'Ask the allocator to release memory: does nothing',
+    summary: 'Ask the allocator to release memory (no effect)',
   },
   {
     ...{ ...asked, name: 'stats', arity: 2, flags: '', categories: 'slow', since: '4.0.0', syntax: '' },
     tips: `nondeterministic_output ${onShards}`,
-    summary: 'Return how much memory the process has',
-    differs: 'Only what is measured.',
+    summary: 'Return the memory usage of the process',
+    differs: 'Returns only the fields that Dure measures.',
   },
 ];

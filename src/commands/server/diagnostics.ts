@@ -15,9 +15,7 @@ import { readContent } from '../core/node-requests.ts';
 import { REDIS_VERSION } from '../core/versions.ts';
 import { dumpOf } from '../dump/commands.ts';
 
-const errorDebug = errorReply(
-  'ERR DEBUG command not allowed. Only DEBUG OBJECT is, which tells how a key is kept',
-);
+const errorDebug = errorReply('ERR DEBUG command not allowed. Only DEBUG OBJECT is supported');
 const errorForeignKey = errorReply('NOPERM No permissions to access a key');
 const mebibyte = 1024 * 1024;
 
@@ -40,8 +38,8 @@ function memoryInWords({ context }: Call): RespValue {
   const { storageEngine: engine, storageMemoryBytesMax: most } = figures;
   return new VerbatimReply(
     [
-      `The process has ${inMebibytes(figures.memoryResidentBytes)} of ${inMebibytes(figures.memorySystemBytes)} that the machine has, and had ${inMebibytes(figures.memoryResidentPeakBytes)} at most.`,
-      `${inMebibytes(figures.memoryHeapUsedBytes)} of them are JavaScript objects.`,
+      `The process uses ${inMebibytes(figures.memoryResidentBytes)} of ${inMebibytes(figures.memorySystemBytes)} of system memory, with a peak of ${inMebibytes(figures.memoryResidentPeakBytes)}.`,
+      `The JavaScript heap uses ${inMebibytes(figures.memoryHeapUsedBytes)}.`,
       `The storage engine is '${engine}'${most > 0 ? `, which may hold ${inMebibytes(most)}` : ''}.\n`,
     ].join(' '),
   );
@@ -86,6 +84,6 @@ export const DIAGNOSTICS_HANDLERS: HandlerTable = {
   debug,
   lolwut: answering(
     ({ context }) =>
-      new VerbatimReply(`Redis ver. ${REDIS_VERSION}, as Dure ${context.facts.version} knows it\n`),
+      new VerbatimReply(`Redis ver. ${REDIS_VERSION}, as implemented by Dure ${context.facts.version}\n`),
   ),
 };

@@ -46,7 +46,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(N) where N is the number of commands to look up',
         syntax: '[command-name]...',
         order: 'free',
-        differs: 'Without `history`.',
+        differs: 'Omits `history`.',
       },
       {
         name: 'info',
@@ -93,7 +93,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
         categories: 'slow connection',
         group: 'server',
         since: '7.0.0',
-        summary: 'Extract keys and what happens to them given a full Redis command',
+        summary: 'Extract keys and their access flags given a full Redis command',
         complexity: 'O(N) where N is the number of arguments to the command',
         syntax: 'command [arg]...',
         order: 'free',
@@ -135,7 +135,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
         syntax: 'parameter...',
         order: 'free',
         differs:
-          'Only parameters that mean something here, under their Redis names, and those of Dure, `dure-…`.',
+          'Returns only the Redis parameters that apply to Dure, and the Dure parameters prefixed with `dure-`.',
       },
       {
         name: 'set',
@@ -150,7 +150,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
         syntax: '(data=parameter value)...',
         order: 'barrier',
         differs:
-          'Changes this node until it stops; the configuration file is not written. `notify-keyspace-events` holds on all nodes, and stays: see [events of keys](publish-subscribe.md#events-of-keys).',
+          'Applies to this node until it restarts; the configuration file is not rewritten. The exception is `notify-keyspace-events`, which applies to all nodes and is persisted: see [publish and subscribe](../coding/publish-subscribe.md).',
       },
       {
         name: 'resetstat',
@@ -193,7 +193,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
     syntax: '[section]...',
     order: 'free',
     differs:
-      'Only measured figures. Sections of Dure are `membership`, `hints`, `repair`, `horizon`, `dure` and `dure_members`, and fields of Dure in the sections of Redis begin with `dure_`; `replication` tells what each other member is known to lack. `keyspace` tells of the whole cluster. Up to 10,000 keys are counted at each call; of more, INFO tells the last count, which is made in the background while somebody asks, and before the first an estimate from a part of the slots (`INFO keyspace` counts). With more than 200 keys `expires` and `avg_ttl` are estimated from a sample, which with more than 100,000 may be a minute old. Where counting takes more than 10 ms, a connection in a database from 1 to 15 is told the last count too, unless it asks for `keyspace` by name. Times in `commandstats` include waiting for the quorum; from the 65th call on, one call in eight is timed.',
+      'Reports only measured values. Dure adds the sections `membership`, `hints`, `repair`, `horizon`, `siblings`, `dure` and `dure_members`, and its fields in Redis sections start with `dure_`. `replication` shows the known lag of each other member. `keyspace` covers the whole cluster. Up to 10,000 keys are counted on every call. Above that, `INFO` reports the last background count, or an estimate from a subset of slots until the first one completes; `INFO keyspace` counts as `DBSIZE` does. With more than 200 keys, `expires` and `avg_ttl` are estimated from a sample, which may be a minute old with more than 100,000 keys. If counting takes more than 10 ms, a connection in databases 1 to 15 also gets the last count, unless it names `keyspace`. Times in `commandstats` include waiting for the quorum; after the first 64 calls of a command, one in eight is timed.',
   },
   {
     name: 'memory',
@@ -218,7 +218,8 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(N) where N is the length of the value',
         syntax: 'key [SAMPLES count]',
         order: 'read',
-        differs: 'The bytes of the value, with an estimate of what the memory engine adds, for one replica.',
+        differs:
+          'Returns the size of the value plus the estimated overhead of the memory engine, for one replica.',
       },
       ...MEMORY_DIAGNOSTICS,
       {
@@ -247,7 +248,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
     syntax: '',
     order: 'barrier',
     differs:
-      'Counts live keys over the whole cluster, by asking the nodes: not O(1). Expired keys are not counted; but of more than 10,000 on a disk engine those that expired lately are, until they are cleaned up. Of more than 100,000 keys a count is given again for ten times as long as it took, or until a `FLUSHALL` at this node. A cluster client that asks every node and adds up counts each key more than once.',
+      'Counts the live keys of the whole cluster by querying the nodes, so it is not O(1). Expired keys are excluded, except that with more than 10,000 keys the disk engine counts recently expired keys until they are purged. With more than 100,000 keys, the result is cached for ten times the duration of the count, or until a `FLUSHALL` on this node. A cluster client that sums the replies of all nodes counts each key more than once.',
   },
   {
     name: 'flushdb',
@@ -257,7 +258,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
     group: 'server',
     since: '1.0.0',
     summary: 'Remove all keys from the current database',
-    complexity: 'O(1) for each node: rows before the flush are dead at once and removed later',
+    complexity: 'O(1) per node: older rows become invisible immediately and are removed later',
     syntax: '[flush-type=ASYNC|SYNC]',
     order: 'barrier',
     differs: 'As `FLUSHALL`, for one database.',
@@ -284,11 +285,11 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
     group: 'server',
     since: '1.0.0',
     summary: 'Remove all keys from all databases',
-    complexity: 'O(1) for each node: rows before the flush are dead at once and removed later',
+    complexity: 'O(1) per node: older rows become invisible immediately and are removed later',
     syntax: '[flush-type=ASYNC|SYNC]',
     order: 'barrier',
     differs:
-      'For the whole cluster, by one replicated stamp: every row written before it is dead, whatever arrives late. `ASYNC` and `SYNC` are the same.',
+      'Applies to the whole cluster by replicating one timestamp, the flush mark. Every row written before it is deleted, including rows that arrive late. `ASYNC` and `SYNC` are equivalent.',
   },
   {
     name: 'time',
@@ -302,7 +303,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: '',
     order: 'free',
-    differs: 'The clock counts milliseconds: the last three digits are 0.',
+    differs: 'The clock has millisecond resolution, so the last three digits are 0.',
   },
   {
     name: 'role',
@@ -316,6 +317,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
     syntax: '',
     order: 'free',
     differs:
-      'Always a master without replicas: every node takes reads and writes, and there is no replication offset.',
+      'Always reports a master without replicas: every node accepts reads and writes, and there is no replication offset.',
   },
 ];

@@ -18,7 +18,7 @@ function refused(group: string, refusal: string, rows: readonly Row[], categorie
   return rows.map(([name, arity, flags, since, syntax, tips = '']) => ({
     ...{ name, arity, flags, tips, group, since, syntax, refusal },
     categories: `admin ${flags.endsWith('fast') ? 'fast' : 'slow'} dangerous${categories}`,
-    summary: `Refused: ${refusal}`,
+    summary: `Not supported: ${refusal}`,
     complexity: 'O(1)',
     order: 'free',
   }));
@@ -32,7 +32,7 @@ const master = '(args=(host-port=host port:integer)|(no-one=(NO) ONE))';
 export const REFUSED_COMMANDS: readonly CommandSpec[] = [
   ...refused(
     'server',
-    'nothing is saved by a command: a node writes to its disk what it takes, as storage.durability says, and one with a memory engine writes nothing',
+    'snapshots are not supported: a node persists each write according to storage.durability, and the memory engine persists nothing',
     [
       ['save', 1, `${apart} no_multi`, '1.0.0', ''],
       ['bgsave', -1, apart, '1.0.0', '[SCHEDULE]'],
@@ -42,7 +42,7 @@ export const REFUSED_COMMANDS: readonly CommandSpec[] = [
   ),
   ...refused(
     'server',
-    'there is no master to follow: every node takes every write, and sends it to the others that hold the key; DUMP and RESTORE carry keys to and from a Redis',
+    'there is no master-replica replication: every node accepts writes and replicates them itself; use DUMP and RESTORE to move keys to or from Redis',
     [
       ['replicaof', 3, follower, '5.0.0', master],
       ['slaveof', 3, follower, '1.0.0', master],
@@ -58,7 +58,7 @@ export const REFUSED_COMMANDS: readonly CommandSpec[] = [
       ['replconf', -1, 'admin noscript loading stale allow_busy', '3.0.0', ''],
     ],
   ),
-  ...refused('server', 'a node ends with its process: send that a SIGTERM', [
+  ...refused('server', 'to stop a node, send SIGTERM to its process', [
     [
       ...(['shutdown', -1, 'admin noscript loading stale no_multi allow_busy', '7.0.0'] as const),
       '[save-selector=NOSAVE|SAVE] [NOW] [FORCE] [ABORT]',
@@ -66,14 +66,14 @@ export const REFUSED_COMMANDS: readonly CommandSpec[] = [
   ]),
   ...refused(
     'server',
-    'commands are not shown one by one: see INFO commandstats, SLOWLOG GET, the metrics, and events of keys',
+    'there is no live command stream: use INFO commandstats, SLOWLOG GET, the metrics or keyspace notifications',
     [['monitor', 1, 'admin noscript loading stale', '1.0.0', '']],
   ),
 ];
 
 export const REFUSED_OF_CLIENT: readonly CommandSpec[] = refused(
   'connection',
-  'nobody has to wait while a master changes: there is none',
+  'clients cannot be paused: there is no master failover to pause them for',
   [
     ['pause', -3, 'admin noscript loading stale', '2.9.50', 'timeout [mode=WRITE|ALL]'],
     ['unpause', 2, 'admin noscript loading stale', '6.2.0', ''],
@@ -83,7 +83,7 @@ export const REFUSED_OF_CLIENT: readonly CommandSpec[] = refused(
 
 export const REFUSED_OF_CONFIG: readonly CommandSpec[] = refused(
   'server',
-  'the configuration file is written by hand: what CONFIG SET changes ends with the process',
+  'the configuration file is never rewritten: edit it to keep a CONFIG SET change across restarts',
   [
     [
       'rewrite',
@@ -98,11 +98,11 @@ export const REFUSED_OF_CONFIG: readonly CommandSpec[] = refused(
 
 export const REFUSED_OF_ACL: readonly CommandSpec[] = refused(
   'server',
-  'users are read from no file: ACL SETUSER makes them known to all nodes, which keep them',
+  'there is no ACL file: ACL SETUSER replicates users to all nodes, which persist them',
   [['load', 2, 'admin noscript loading stale', '6.0.0', '']],
 );
 
-export const REFUSED_OF_MODULE: readonly CommandSpec[] = refused('server', 'no modules can be loaded', [
+export const REFUSED_OF_MODULE: readonly CommandSpec[] = refused('server', 'modules are not supported', [
   ['load', -3, apart, '4.0.0', 'path [arg]...'],
   ['loadex', -3, apart, '7.0.0', 'path [configs=CONFIG name value]... [args=ARGS arg...]'],
   ['unload', 3, apart, '4.0.0', 'name'],
@@ -112,7 +112,7 @@ const node = 'admin stale no_async_loading';
 
 export const REFUSED_OF_CLUSTER: readonly CommandSpec[] = refused(
   'cluster',
-  'nodes give out slots among themselves; nodes come and go by `dure node`',
+  'slots are assigned automatically; use `dure node` to change the membership',
   [
     ['addslots', -3, node, '3.0.0', 'slot...'],
     ['addslotsrange', -4, node, '7.0.0', '(range=start-slot:integer end-slot:integer)...'],

@@ -129,7 +129,7 @@ export function decodeTransaction(args: readonly Uint8Array[]): SlotTransaction 
 }
 
 function broken(): CodedError {
-  return new CodedError('protocol', 'fail', 'a transaction that makes no sense; nothing was written');
+  return new CodedError('protocol', 'fail', 'malformed transaction request; nothing was written');
 }
 
 /** Relaxed parser limits for replies from peers: a script may return long lines and deeply nested tables. */
@@ -248,7 +248,7 @@ export function decodeReplies(answered: UpdateReply): readonly RespValue[] {
   parser.push(answered);
   const replies = parser.next();
   if (!isList(replies))
-    throw new CodedError('protocol', 'unknown', 'a transaction was answered with no array');
+    throw new CodedError('protocol', 'unknown', 'the reply to a transaction was not an array');
   return replies;
 }
 

@@ -275,7 +275,7 @@ export const transactProgram = (perform: CommandRunner): Program => ({
       results.push(result);
     }
     if (bytes > resultBytesMax) {
-      const message = `the values that a transaction reads are ${bytes} bytes together and the limit is ${resultBytesMax}`;
+      const message = `the transaction reads ${bytes} bytes of values, and the limit is ${resultBytesMax}`;
       throw new CodedError('invalid', 'fail', `${message}; nothing was written`);
     }
     draft.write();
@@ -346,7 +346,7 @@ function refusalOf(
   if (other === undefined) return undefined;
   const [one, two] = [own, node.policyOf(other.key)].map((each) => policyText(each, replicas));
   return refused(
-    `a transaction is linearizable as a whole or not at all, and ${quoted(first)} is under ${one}, ${quoted(other.key)} under ${two}: say a policy for the request, or set one for both`,
+    `a transaction cannot mix linearizable and other keys: ${quoted(first)} is under ${one}, ${quoted(other.key)} under ${two}; give a policy for the request, or set the same policy for both`,
   );
 }
 

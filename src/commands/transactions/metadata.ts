@@ -27,7 +27,7 @@ export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = [
     syntax: '',
     order: 'barrier',
     differs:
-      'The commands on keys of one slot are carried out as a whole; those of several slots slot by slot, see [transactions](transactions.md).',
+      'Commands on keys in one slot execute atomically. A transaction over several slots executes slot by slot: see [transactions](../coding/transactions.md).',
   },
   {
     name: 'discard',
@@ -54,7 +54,7 @@ export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key...',
     order: 'read',
     differs:
-      'The keys that are watched and those of the transaction must lie in one slot. A command that leaves a key as it was, such as `APPEND` of nothing, is no change.',
+      'The watched keys and the keys of the transaction must be in one slot. A command that leaves a key unchanged, such as `APPEND` of an empty string, does not abort the transaction.',
   },
   {
     name: 'unwatch',

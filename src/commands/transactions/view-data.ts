@@ -109,7 +109,8 @@ export class ViewData implements KeysApi {
 
   write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void {
     if (options.context !== undefined) {
-      const message = 'a transaction takes no causal context: WATCH the key instead; nothing was written';
+      const message =
+        'a transaction does not accept a causal context: WATCH the key instead; nothing was written';
       done(new CodedError('invalid', 'fail', message), undefined);
       return;
     }
@@ -139,7 +140,7 @@ export class ViewData implements KeysApi {
       return;
     }
     const apply = this.#updates.get(operation);
-    assert(apply !== undefined, 'a command knows its update');
+    assert(apply !== undefined, 'the update function is registered');
     const context = { key, wall: view.wall, contextOf: () => view.versions(key).context };
     const result = this.#try(() => apply(view.get(key), args, context));
     if (result instanceof CodedError) {

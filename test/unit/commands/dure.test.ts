@@ -62,7 +62,7 @@ describe('DURE commands', () => {
       ]);
       assert.match(
         String((answer.reply as ErrorReply).message),
-        /not one that DURE\.GET gave; nothing was written/,
+        /not returned by DURE\.GET; nothing was written/,
       );
     }
     assert.equal(client.ask('get k'), '$1|w|');

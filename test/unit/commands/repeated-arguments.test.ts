@@ -78,7 +78,10 @@ it('SORT gives a million values of several GET, and 512 MiB', () => {
   const client = fresh();
   client.askArgs(['RPUSH', 'list', ...times(1000, () => '1')]);
   const gets = times(1001, () => ['GET', '#']);
-  assert.match(client.askArgs(['SORT', 'list', ...gets]), /^-ERR SORT with several GET may give 1000000/);
+  assert.match(
+    client.askArgs(['SORT', 'list', ...gets]),
+    /^-ERR SORT with several GET options may return at most 1000000/,
+  );
   assert.match(client.askArgs(['SORT', 'list', 'LIMIT', '0', '2', ...gets]), /^\*2002\|/);
   client.askArgs(['SET', 'large1', 'x'.repeat(1_000_000)]);
   assert.match(client.ask('SORT list BY large* ALPHA'), /^-ERR the values are more than 536870912 bytes/);

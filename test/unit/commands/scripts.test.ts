@@ -264,7 +264,10 @@ describe('a script in another database', () => {
     assert.equal(evaluate(client, script, '2', 'a', 'b'), '*2|$1|b|$-1|');
     assert.equal(evaluate(client, 'return redis.call("GET", "a")'), '$1|b|');
     assert.equal(evaluate(client, 'return redis.call("SELECT", 3)'), '+OK|');
-    assert.match(evaluate(client, 'return redis.call("SELECT", 0)'), /^-ERR a script is of one database/);
+    assert.match(
+      evaluate(client, 'return redis.call("SELECT", 0)'),
+      /^-ERR a script cannot change the database/,
+    );
     client.ask('SELECT 0');
     assert.equal(client.ask('GET a'), '$4|zero|');
   });

@@ -155,7 +155,7 @@ describe('what is no transaction', () => {
     const steps = ['lock:{a}', 'set', '1', '{a}', 'set', '2'];
     assert.match(
       transact(client, ...steps),
-      /'lock:\{a\}' is under PC\/EC, '\{a\}' under PA\/EC: say a policy/,
+      /'lock:\{a\}' is under PC\/EC, '\{a\}' under PA\/EC; give a policy/,
     );
     assert.equal(client.askArgs(['dure.with', 'PC/EC', 'do', 'dure.transact', ...steps]).slice(0, 2), '*4');
   });
@@ -166,7 +166,7 @@ describe('what is no transaction', () => {
     const reads = Array.from({ length: 9 }, () => ['k', 'get', '']).flat();
     assert.match(
       transact(client, 'k2{k}', 'absent', '', ...reads),
-      /^-ERR .* 9000000 bytes together and the limit/,
+      /^-ERR .* 9000000 bytes of values, and the limit/,
     );
   });
 });
