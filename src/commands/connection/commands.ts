@@ -26,7 +26,7 @@ const errorHelloAuth = errorReply(
   'NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time',
 );
 const errorDatabases = errorReply(
-  'ERR databases other than 0 are available once all nodes are upgraded; some still run an older release',
+  'ERR databases other than 0 work when all nodes are upgraded: some are of an older release',
 );
 const errorNoPassword = errorReply(
   'ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?',
