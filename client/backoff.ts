@@ -8,6 +8,7 @@
  * together do not retry together.
  */
 
+/** Limits on retries, shared by all calls, so that an outage does not cause a retry storm. */
 export interface RetryBudgetOptions {
   /** Long-run ratio of retries to calls, from 0 to 1. Default 0.1. */
   readonly share?: number;

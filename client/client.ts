@@ -32,6 +32,7 @@ import { Subscriptions } from './subscriptions.ts';
 import { withoutUrls } from './url.ts';
 import { shared } from './within.ts';
 
+/** Options of `publish`. */
 export interface PublishOptions<M> extends CallOptions {
   /** Encodes the message. Default: JSON. */
   readonly codec?: Codec<M> | undefined;
@@ -60,6 +61,7 @@ function watcherOf(near: NearCache): NodeWatcher {
   };
 }
 
+/** Options of `close`. */
 export interface CloseOptions {
   /**
    * Grace period for in-flight calls, in milliseconds. Calls still pending after it fail with `closed`.
@@ -68,6 +70,10 @@ export interface CloseOptions {
   readonly graceMs?: number | undefined;
 }
 
+/**
+ * A connection to a Dure cluster, created by `connect`. It is the `Space` of all keys, and adds
+ * publish/subscribe, scripts, events and metrics.
+ */
 export class Client<T> extends Space<T> {
   readonly #engine: Engine;
   readonly #store: Store;

@@ -16,15 +16,19 @@ import { checkTtl, type WaitingCommand } from './operations.ts';
 import type { Store } from './store.ts';
 import type { Terms } from './terms.ts';
 
+/** Options of `list`, `hash`, `set`, `sortedSet` and `stream`. */
 export interface CollectionOptions<V> {
   /** Encodes and decodes the elements. Default: JSON. */
   readonly codec?: Codec<V> | undefined;
 }
 
+/** Options of a collection method that reads. */
 export interface ReadOptions extends CallOptions {
+  /** Overrides the consistency for this call. */
   readonly consistency?: Consistency | undefined;
 }
 
+/** Options of a collection method that writes. */
 export interface ChangeOptions extends ReadOptions {
   /**
    * Whether to retry the command when its outcome is unknown. Default: idempotent commands are retried like
@@ -33,6 +37,7 @@ export interface ChangeOptions extends ReadOptions {
   readonly repeat?: boolean | undefined;
 }
 
+/** Options of a collection method that blocks. */
 export interface WaitOptions {
   /**
    * Maximum time to block, in milliseconds; `Infinity` blocks indefinitely. Default: the `deadlineMs` of the
@@ -41,6 +46,7 @@ export interface WaitOptions {
   readonly waitMs?: number | undefined;
   /** Cancels the wait. */
   readonly signal?: AbortSignal | undefined;
+  /** Overrides the consistency for this call. */
   readonly consistency?: Consistency | undefined;
 }
 
@@ -133,7 +139,7 @@ export abstract class Collection<V> {
   ): Promise<RespValue> {
     const { store, terms } = this.#place;
     const { waitMs = store.deadlineMs, signal } = options;
-    if (!(waitMs >= 0)) throw invalid('waitMs is a number of milliseconds, or Infinity');
+    if (!(waitMs >= 0)) throw invalid('waitMs must be a number of milliseconds, or Infinity');
     const own = { ...command, key: this.key };
     const until = performance.now() + waitMs;
     for (;;) {
@@ -162,7 +168,7 @@ export abstract class Collection<V> {
       return await reply;
     } catch (error) {
       if (!(error instanceof DureError) || error.code !== 'WRONGTYPE') throw error;
-      const message = `\`${this.key}\` is no ${this.kind}: it holds a value that was \`put\`, or a collection of another kind`;
+      const message = `\`${this.key}\` is not a ${this.kind}: it holds a plain value or a collection of another type`;
       throw new DureError('WRONGTYPE', error.outcome, false, message, error);
     }
   }
@@ -185,7 +191,7 @@ export abstract class Collection<V> {
     try {
       return this.#codec.decode(reply);
     } catch (error) {
-      const message = `a value of \`${this.key}\` cannot be decoded: ${error}; give the codec that it was written with`;
+      const message = `a value of \`${this.key}\` cannot be decoded: ${error}; use the codec that it was written with`;
       throw new DureError('codec', 'none', false, message, error);
     }
   }
@@ -200,7 +206,13 @@ export abstract class Collection<V> {
     } catch (error) {
       const { message, cause } = error as DureError;
       const text = JSON.stringify(utf8Text(reply as Uint8Array).slice(0, shownMax));
-      throw new DureError('codec', 'unknown', false, `${message}; it was taken, and is ${text}`, cause);
+      throw new DureError(
+        'codec',
+        'unknown',
+        false,
+        `${message}; it was already removed, and its content is ${text}`,
+        cause,
+      );
     }
   }
 
@@ -216,7 +228,7 @@ export function listOf(reply: RespValue | undefined): readonly RespValue[] {
   if (reply instanceof SetReply) return reply.items;
   if (reply instanceof MapReply) return reply.pairs;
   if (reply === null || reply === undefined || reply === NULL_ARRAY) return [];
-  throw new DureError('protocol', 'none', false, 'the answer of the node is not understood');
+  throw new DureError('protocol', 'none', false, 'unexpected reply from the node');
 }
 
 export function numberOf(reply: RespValue | undefined): number {
@@ -252,7 +264,7 @@ export function secondsOf(ms: number): string {
  */
 export function wholeText(name: string, value: number): string {
   if (Number.isSafeInteger(value)) return String(value);
-  throw invalid(`${name} is a whole number`);
+  throw invalid(`${name} must be an integer`);
 }
 
 /** Yields the results of repeated calls to `take` until `signal` is aborted. */

@@ -65,7 +65,7 @@ export class Collections {
       throw invalid('a collection takes an object with options; a value is written with `put`');
     }
     checkNames(options, COLLECTION_NAMES);
-    if (typeof key !== 'string') throw invalid('a key is a string');
+    if (typeof key !== 'string') throw invalid('a key must be a string');
     return { ...this.#place, key: this.prefix + key };
   }
 }

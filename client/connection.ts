@@ -188,7 +188,7 @@ export class Connection implements PipeEvents {
           }
         }),
       );
-      if (!taken) this.close('the handshake does not fit');
+      if (!taken) this.close('the handshake exceeds the connection limits');
     }
     this.#flush();
   }
@@ -211,7 +211,7 @@ export class Connection implements PipeEvents {
         } else if (reply instanceof ErrorReply) {
           // A node at its connection limit sends an unsolicited error and closes.
           this.close(reply.text, reply.code);
-        } else this.close('a reply that nobody asked for');
+        } else this.close('unsolicited reply');
       }
     } catch (error) {
       this.close(error instanceof Error ? error.message : String(error), 'protocol');

@@ -7,6 +7,10 @@
 import { invalid } from './errors.ts';
 import { CONSISTENCY_NAMES, checkNames } from './names.ts';
 
+/**
+ * A PACELC preset. `PA` or `PC` chooses availability or consistency during a network partition, and `EL` or
+ * `EC` chooses latency or consistency otherwise. `PC/EC` is linearizable. See docs/concepts/policies.md.
+ */
 export type ConsistencyPreset = 'PA/EL' | 'PA/EC' | 'PC/EL' | 'PC/EC';
 
 /** A consistency given as options. Requires either `preset`, or both `r` and `w`; other fields adjust it. */
@@ -22,6 +26,7 @@ export interface ConsistencyNumbers {
   readonly conflicts?: 'siblings' | 'last-write-wins' | undefined;
 }
 
+/** The consistency of an operation. It overrides the policy of the key's prefix. */
 export type Consistency = ConsistencyPreset | ConsistencyNumbers;
 
 const presets: readonly string[] = ['PA/EL', 'PA/EC', 'PC/EL', 'PC/EC'];
@@ -69,5 +74,5 @@ function wordOf(name: string, value: string, words: Readonly<Record<string, stri
 
 function replicas(name: string, value: number): number {
   if (Number.isInteger(value) && value >= 1 && value <= replicasMax) return value;
-  throw invalid(`consistency: ${name} is a whole number from 1 to N`);
+  throw invalid(`consistency: ${name} must be an integer from 1 to N`);
 }

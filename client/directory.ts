@@ -146,7 +146,7 @@ export class Directory {
       link.check(time);
       if (link.load > 0) continue;
       this.#retiring.delete(link);
-      link.close('no longer in the table');
+      link.close('no longer in the slot map');
     }
     for (const [address, since] of this.#absentSince) {
       const link = this.#links.get(address);

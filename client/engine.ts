@@ -131,7 +131,7 @@ export class Engine implements CallHost {
       const signal = options?.signal;
       const deadlineMs = options?.deadlineMs ?? this.#options.deadlineMs;
       if (typeof deadlineMs !== 'number' || !(deadlineMs <= deadlineMsMax)) {
-        reject(invalid(`deadlineMs is a number of milliseconds up to ${deadlineMsMax}`));
+        reject(invalid(`deadlineMs must be a number of milliseconds up to ${deadlineMsMax}`));
       } else if (this.#closed) {
         reject(new DureError('closed', outcome, false, 'the client is closed'));
       } else if (signal?.aborted === true) {
@@ -142,7 +142,7 @@ export class Engine implements CallHost {
         const message = 'the deadline of the call passed before anything was sent';
         reject(new DureError('deadline-exceeded', outcome, true, message));
       } else if (this.#calls.size >= this.#options.callsMax) {
-        const message = `${this.#calls.size} calls are under way or waiting; nothing was sent; try again later`;
+        const message = `${this.#calls.size} calls are in flight or waiting; nothing was sent; try again later`;
         reject(new DureError('overloaded', outcome, true, message));
       } else {
         const startedAt = now();
@@ -241,7 +241,7 @@ export class Engine implements CallHost {
     }
     if (!this.#budget.withdraw()) {
       this.tally.retriesRefused += 1;
-      call.fail(code, true, `${message} (the budget of repetitions is used up)`);
+      call.fail(code, true, `${message} (the retry budget is exhausted)`);
       return;
     }
     this.tally.retries += 1;
@@ -266,7 +266,7 @@ export class Engine implements CallHost {
       if (this.#sendToFresh(call)) return;
     }
     if (this.#isFull) {
-      call.fail('overloaded', true, 'the connections have as many requests as they may; try again later');
+      call.fail('overloaded', true, 'all connections are at their request limit; try again later');
     } else this.#waiting.add(call);
   }
 

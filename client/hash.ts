@@ -20,6 +20,7 @@ export type NumberFieldOf<F extends object> = {
   [K in FieldOf<F>]: NonNullable<F[K]> extends number | bigint ? K : unknown extends F[K] ? K : never;
 }[FieldOf<F>];
 
+/** A handle to a Redis hash whose fields are typed by `F`. Created by `hash`. */
 export class Hash<F extends object> extends Collection<F[FieldOf<F>]> {
   protected override readonly kind = 'hash';
 
@@ -58,6 +59,7 @@ export class Hash<F extends object> extends Collection<F[FieldOf<F>]> {
     return listOf(await this.read(['HKEYS', this.key], options)).map(nameOf) as FieldOf<F>[];
   }
 
+  /** Returns true if the field exists (HEXISTS). */
   async has(field: FieldOf<F>, options?: ReadOptions): Promise<boolean> {
     return numberOf(await this.read(['HEXISTS', this.key, field], options)) === 1;
   }
@@ -104,7 +106,7 @@ export class Hash<F extends object> extends Collection<F[FieldOf<F>]> {
       const sum = await this.change(['HINCRBY', this.key, field, String(by)], false, options);
       return BigInt(sum as number | bigint);
     }
-    if (!Number.isFinite(by)) throw invalid('a field is incremented by a number');
+    if (!Number.isFinite(by)) throw invalid('the increment must be a finite number');
     const sum = await this.change(['HINCRBYFLOAT', this.key, field, String(by)], false, options);
     return Number(byteString(sum as Uint8Array));
   }

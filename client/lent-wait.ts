@@ -37,8 +37,8 @@ export async function waitAt(
   const { reply } = answer;
   if (reply === undefined) {
     const isUnknown = answer.isSent && isWrite;
-    const advice = isUnknown ? '; it may have taken something' : '';
-    const message = `the connection to ${link.address} was lost while a command waited: ${answer.reason}${advice}`;
+    const advice = isUnknown ? '; it may have removed an element' : '';
+    const message = `the connection to ${link.address} was lost during a blocking command: ${answer.reason}${advice}`;
     throw new DureError('connection-lost', isUnknown ? 'unknown' : outcome, true, message);
   }
   if (!(reply instanceof ErrorReply)) return reply === NULL_ARRAY ? null : reply;
@@ -65,6 +65,7 @@ function ask(link: Link, connection: Connection, words: readonly Word[], hand: W
     });
     const lost = (isSent: boolean, reason: string): void => resolve({ isSent, reason });
     const request = new Internal(words, (reply) => resolve({ reply }), lost);
-    if (!connection.send(name) || !connection.send(request)) lost(false, 'it takes no request');
+    if (!connection.send(name) || !connection.send(request))
+      lost(false, 'the connection did not accept the request');
   });
 }

@@ -42,9 +42,10 @@ const sides: Readonly<Record<ListEnd, string>> = { start: 'LEFT', end: 'RIGHT' }
 
 function sideOf(end: ListEnd): string {
   if (Object.hasOwn(sides, end)) return sides[end];
-  throw invalid('an end of a list is `start` or `end`');
+  throw invalid('a list end must be `start` or `end`');
 }
 
+/** A handle to a Redis list, with methods named after those of `Array`. Created by `list`. */
 export class List<T> extends Collection<T> {
   protected override readonly kind = 'list';
 

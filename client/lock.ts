@@ -24,6 +24,7 @@ import type { Store } from './store.ts';
 import { slotOfText } from './topology.ts';
 import { deadlineMsMax } from './within.ts';
 
+/** Options of `lock`. */
 export interface LockOptions {
   /**
    * Lease duration in milliseconds, at least 100. The holder renews the lease automatically every third of
@@ -139,7 +140,7 @@ export class Lock {
       const options = { deadlineMs: this.#heldUntil - sentAt };
       const { failed } = await this.#store.transact(linearizable, steps, true, options);
       if (this.#isReleased || this.signal.aborted) return;
-      if (failed.length > 0) this.#lose('somebody else removed it');
+      if (failed.length > 0) this.#lose('its key was removed or overwritten');
       else if (now() >= this.#heldUntil) this.#lose('it was renewed too late');
       else {
         this.#heldUntil = sentAt + ttlMs;
@@ -176,7 +177,7 @@ function fenceOf(key: string): string {
 
 function whole(name: string, value: number, min: number): number {
   if (Number.isSafeInteger(value) && value >= min && value <= deadlineMsMax) return value;
-  throw invalid(`${name} is a whole number of milliseconds from ${min} to ${deadlineMsMax}`);
+  throw invalid(`${name} must be an integer of milliseconds from ${min} to ${deadlineMsMax}`);
 }
 
 /**
@@ -195,7 +196,7 @@ export async function acquireLock(
   const waitMs = whole('waitMs', options.waitMs ?? Math.ceil(store.deadlineMs), 0);
   const key = `${prefix}lock:{${name}}`;
   if (typeof name !== 'string' || slotOfText(key) !== slotOfText(fenceOf(key))) {
-    throw invalid('the name of a lock is a text that is not empty and does not begin with }');
+    throw invalid('a lock name must be a non-empty string that does not begin with }');
   }
   const claim: Claim = { key, token: crypto.randomUUID(), ttlMs };
   const until = now() + waitMs;
@@ -273,8 +274,8 @@ async function giveBack(store: LockStore, { key, token }: Claim, deadlineMs?: nu
 }
 
 function locked(name: string, waitMs: number): DureError {
-  const words = waitMs === 0 ? '' : `, and did so for ${waitMs} ms`;
-  return new DureError('locked', 'fail', true, `another holds the lock \`${name}\`${words}`);
+  const words = waitMs === 0 ? '' : ` (waited ${waitMs} ms)`;
+  return new DureError('locked', 'fail', true, `the lock \`${name}\` is already held${words}`);
 }
 
 /** Sleeps for `ms` or until `signal` is aborted. The next call reports the abort. */

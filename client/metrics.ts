@@ -29,6 +29,7 @@ export class LatencyHistogram {
   }
 }
 
+/** Latencies of successful calls, including retries. Percentiles overestimate by at most 12.5%. */
 export interface LatencySummary {
   readonly count: number;
   readonly p50Ms: number;
@@ -63,6 +64,7 @@ export interface ClientMetrics {
   readonly connectionsMade: number;
   readonly connectionsLost: number;
   readonly topologyChanges: number;
+  /** Calls currently in flight or waiting for a node. */
   readonly callsUnderWay: number;
   readonly latency: LatencySummary;
 }

@@ -9,6 +9,7 @@
  * monotonic clock from the moment its read was sent.
  */
 
+/** Settings of the in-process LRU cache for `get`. Nodes invalidate its entries when keys change. */
 export interface NearCacheOptions {
   /** Maximum number of entries. A cached absence of a key counts as one. */
   readonly entriesMax: number;

@@ -23,7 +23,7 @@ export interface RawVersions {
 export type Prefix = readonly string[];
 
 function unexpected(command: string): DureError {
-  return new DureError('protocol', 'none', false, `the answer to ${command} is not understood`);
+  return new DureError('protocol', 'none', false, `unexpected reply to ${command}`);
 }
 
 export function withPrefix(prefix: Prefix, words: readonly Word[]): readonly Word[] {
@@ -105,7 +105,7 @@ export function putOperation(
 /** @throws DureError `invalid` */
 export function checkTtl(ttlMs: number | undefined): void {
   if (ttlMs === undefined || (Number.isSafeInteger(ttlMs) && ttlMs >= 1)) return;
-  throw invalid('ttlMs is a whole number of milliseconds above 0');
+  throw invalid('ttlMs must be a positive integer of milliseconds');
 }
 
 export function deleteOperation(

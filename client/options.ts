@@ -18,6 +18,7 @@ import { type Dial, dialTcp, dialTls, type TlsOptions } from './socket.ts';
 import { splitAddress } from './topology.ts';
 import { deadlineMsMax } from './within.ts';
 
+/** Options of `connect`. */
 export interface ConnectOptions<T> {
   /**
    * Seed nodes, as `host:port` of their Redis ports. The client discovers the other nodes through them. A URL
@@ -51,6 +52,7 @@ export interface ConnectOptions<T> {
   readonly repeatWrites?: boolean | undefined;
   /** Default time limit for a call, including retries, in milliseconds. Default 5000. */
   readonly deadlineMs?: number | undefined;
+  /** Limits the number of retries. */
   readonly retryBudget?: RetryBudgetOptions | undefined;
   /** Enables an in-process cache for `get`. Default: disabled. */
   readonly nearCache?: NearCacheOptions | undefined;
@@ -95,12 +97,12 @@ const nodesMax = 1024;
 
 function whole(name: string, value: number, min: number, max: number): number {
   if (Number.isInteger(value) && value >= min && value <= max) return value;
-  throw invalid(`${name} is a whole number from ${min} to ${max}`);
+  throw invalid(`${name} must be an integer from ${min} to ${max}`);
 }
 
 function milliseconds(name: string, value: number): number {
   if (value > 0 && value <= deadlineMsMax) return value;
-  throw invalid(`${name} is milliseconds above 0, and at most ${deadlineMsMax}`);
+  throw invalid(`${name} must be milliseconds above 0, and at most ${deadlineMsMax}`);
 }
 
 function handshakeOf<T>(options: ConnectOptions<T>): Handshake {
@@ -121,7 +123,7 @@ function handshakeOf<T>(options: ConnectOptions<T>): Handshake {
 export function retryBudgetOf(budget: RetryBudgetOptions = {}): RetryBudgetOptions {
   checkNames(budget, BUDGET_NAMES);
   const { share = 0.1, reserve = 1000, attemptsMax = 8 } = budget;
-  if (!(share >= 0 && share <= 1)) throw invalid('retryBudget.share is from 0 to 1');
+  if (!(share >= 0 && share <= 1)) throw invalid('retryBudget.share must be from 0 to 1');
   return {
     share,
     reserve: whole('retryBudget.reserve', reserve, 0, 1_000_000),
@@ -150,12 +152,12 @@ export function engineOptionsOf<T>(options: ConnectOptions<T>): EngineOptions {
   checkNames(options, CONNECT_NAMES);
   const { nodes, random = Math.random, routing = 'replicas' } = options;
   if (!Array.isArray(nodes) || nodes.length === 0 || nodes.length > nodesMax) {
-    throw invalid(`nodes is a list of 1 to ${nodesMax} addresses`);
+    throw invalid(`nodes must be a list of 1 to ${nodesMax} addresses`);
   }
   for (const node of nodes) {
-    if (splitAddress(node) === undefined) throw invalid(`\`${node}\` is no address: write host:port`);
+    if (splitAddress(node) === undefined) throw invalid(`\`${node}\` is not an address: write host:port`);
   }
-  if (routing !== 'replicas' && routing !== 'any') throw invalid('routing is `replicas` or `any`');
+  if (routing !== 'replicas' && routing !== 'any') throw invalid('routing must be `replicas` or `any`');
   const database = whole('database', options.database ?? 0, 0, DATABASE_COUNT - 1);
   return {
     slot: database === 0 ? undefined : databaseSlot(database),

@@ -98,7 +98,7 @@ export class Script<K extends number, R> {
       return this.#read(plain);
     } catch (error) {
       const outcome = this.isReadOnly ? 'none' : 'unknown';
-      const message = `the script was done, and \`read\` failed on its answer: ${error}`;
+      const message = `the script ran, but \`read\` failed on its reply: ${error}`;
       throw new DureError('codec', outcome, false, message, error);
     }
   }
@@ -116,7 +116,8 @@ export function defineScript<const K extends number, R = ScriptReply>(
   const { lua, function: name, keys } = definition;
   if ((lua === undefined) === (name === undefined))
     throw invalid('a script has either `lua` or a `function`');
-  if (!Number.isSafeInteger(keys) || keys < 0) throw invalid('`keys` is how many keys the script is given');
+  if (!Number.isSafeInteger(keys) || keys < 0)
+    throw invalid('`keys` must be the number of keys that the script takes');
   return new Script(definition);
 }
 

@@ -46,15 +46,16 @@ export interface TakeScoredOptions extends WaitOptions {
 
 /** Formats a score as a command argument. */
 function scoreText(score: number): string {
-  if (typeof score !== 'number' || Number.isNaN(score)) throw invalid('a score is a number');
+  if (typeof score !== 'number' || Number.isNaN(score)) throw invalid('a score must be a number');
   return score === Infinity ? '+inf' : score === -Infinity ? '-inf' : String(score);
 }
 
 function isHighest(order: ScoreOrder = 'lowest'): boolean {
   if (order === 'lowest' || order === 'highest') return order === 'highest';
-  throw invalid('an order is `lowest` or `highest`, whichever comes first');
+  throw invalid('order must be `lowest` or `highest`');
 }
 
+/** A handle to a Redis sorted set: unique members ordered by score. Created by `sortedSet`. */
 export class SortedSet<T> extends Collection<T> {
   protected override readonly kind = 'sorted set';
 
@@ -67,6 +68,7 @@ export class SortedSet<T> extends Collection<T> {
     return this.setMany([{ member, score }], options);
   }
 
+  /** Adds or updates several members atomically (ZADD). */
   async setMany(entries: readonly Scored<T>[], options?: ChangeOptions): Promise<void> {
     if (entries.length === 0) return;
     const words = entries.flatMap(({ member, score }) => [scoreText(score), this.encode(member)]);

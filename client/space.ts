@@ -28,6 +28,7 @@ import { OwnLimitError, shared, within } from './within.ts';
 
 /** How a space encodes, merges and replicates its values. */
 export interface SpaceOptions<T> {
+  /** Encodes and decodes values. */
   readonly codec: Codec<T>;
   /** Merges siblings in `get`, `update` and transactions, unless the call passes its own resolver. */
   readonly merge?: Resolver<T> | undefined;
@@ -48,7 +49,9 @@ export interface SpaceOptions<T> {
   readonly repeatWrites?: boolean | undefined;
 }
 
+/** Options of `get`. */
 export interface GetOptions<T> extends CallOptions {
+  /** Merges siblings. Default: the space's resolver. */
   readonly merge?: Resolver<T> | undefined;
   /** Overrides the consistency for this read, and bypasses the near cache. */
   readonly consistency?: Consistency | undefined;
@@ -56,7 +59,9 @@ export interface GetOptions<T> extends CallOptions {
   readonly fresh?: boolean | undefined;
 }
 
+/** Options of `put` and `delete`. */
 export interface WriteOptions extends CallOptions {
+  /** Overrides the consistency for this call. */
   readonly consistency?: Consistency | undefined;
   /** The causal context from `getVersions`. The write replaces exactly the versions that this read saw. */
   readonly context?: Context | undefined;
@@ -64,19 +69,24 @@ export interface WriteOptions extends CallOptions {
   readonly repeat?: boolean | undefined;
 }
 
+/** Options of `put`. */
 export interface PutOptions extends WriteOptions {
   /** Time to live in milliseconds. Default: the space's `ttlMs`. */
   readonly ttlMs?: number | undefined;
 }
 
+/** Options of `update`. They have the same meaning as in `get` and `put`. */
 export interface UpdateOptions<T> extends CallOptions {
   readonly merge?: Resolver<T> | undefined;
+  /** Overrides the consistency for this call. */
   readonly consistency?: Consistency | undefined;
   readonly ttlMs?: number | undefined;
   readonly repeat?: boolean | undefined;
 }
 
+/** Options of `getVersions`. */
 export interface VersionsOptions extends CallOptions {
+  /** Overrides the consistency for this call. */
   readonly consistency?: Consistency | undefined;
 }
 
@@ -86,6 +96,7 @@ export interface Versions<T> {
   readonly context: Context;
 }
 
+/** Options of `scan`. */
 export interface ScanOptions extends CallOptions {
   /**
    * Returns only keys that start with this prefix, relative to the space's prefix. Default: all keys of the
@@ -107,7 +118,9 @@ export type BatchResult<T> =
   | { readonly ok: true; readonly value: T | undefined }
   | { readonly ok: false; readonly error: DureError };
 
+/** Options of `batch`. */
 export interface BatchOptions extends CallOptions {
+  /** Overrides the consistency for this call. */
   readonly consistency?: Consistency | undefined;
 }
 
@@ -115,6 +128,10 @@ const writingSteps: ReadonlySet<RawStep['word']> = new Set(['SET', 'PEXPIRE', 'D
 /** Maximum number of operations of one batch in flight at a time. */
 const batchWindow = 1024;
 
+/**
+ * A typed view of the keys with one prefix, created by `space`. It has its own codec, resolver and
+ * consistency.
+ */
 export class Space<T> extends Collections {
   readonly #store: Store;
   readonly #near: NearCache | undefined;
@@ -329,7 +346,7 @@ export class Space<T> extends Collections {
   async *scan(options: ScanOptions = {}): AsyncGenerator<string, void, undefined> {
     checkNames(options, SCAN_NAMES);
     const { count = 1000, prefix = '' } = options;
-    if (!Number.isSafeInteger(count) || count < 1) throw invalid('count is a whole number above 0');
+    if (!Number.isSafeInteger(count) || count < 1) throw invalid('count must be a positive integer');
     let cursor = '0';
     do {
       const page = await this.#store.scan(cursor, this.prefix + prefix, count, options);
@@ -339,7 +356,7 @@ export class Space<T> extends Collections {
   }
 
   #full(key: string): string {
-    if (typeof key !== 'string') throw invalid('a key is a string');
+    if (typeof key !== 'string') throw invalid('a key must be a string');
     return this.prefix.length === 0 ? key : this.prefix + key;
   }
 

@@ -12,6 +12,7 @@ import { DureError, invalid } from './errors.ts';
 import { CONSUME_NAMES, checkNames } from './names.ts';
 import type { WaitingCommand } from './operations.ts';
 
+/** An entry of a stream. */
 export interface StreamEntry<F> {
   /**
    * The entry ID: a millisecond timestamp and a sequence number, such as `1735000000000-0`. IDs increase
@@ -34,6 +35,7 @@ export interface ConsumeOptions {
   readonly begin?: 'start' | 'new' | undefined;
   /** Ends the iteration. */
   readonly signal?: AbortSignal | undefined;
+  /** Overrides the consistency for this call. */
   readonly consistency?: Consistency | undefined;
 }
 
@@ -54,6 +56,10 @@ export interface StreamCalls<F> {
 /** Delay before retrying after a transient failure. */
 const againMs = 100;
 
+/**
+ * A consumer group, which delivers each entry of a stream to one consumer, at least once. Created by
+ * `Stream.group`.
+ */
 export class StreamGroup<F> {
   readonly name: string;
   readonly #stream: StreamCalls<F>;
@@ -78,7 +84,7 @@ export class StreamGroup<F> {
     checkNames(options, CONSUME_NAMES);
     const { claimAfterMs = 60_000, begin = 'start', signal, consistency } = options;
     if (!Number.isSafeInteger(claimAfterMs) || claimAfterMs < 1) {
-      throw invalid('claimAfterMs is a whole number of milliseconds above 0');
+      throw invalid('claimAfterMs must be a positive integer of milliseconds');
     }
     const terms = { consistency };
     await this.#make(begin, terms);
@@ -122,7 +128,7 @@ export class StreamGroup<F> {
   }
 
   async #make(begin: 'start' | 'new', terms: ReadOptions): Promise<void> {
-    if (begin !== 'start' && begin !== 'new') throw invalid('a group begins with `start` or `new`');
+    if (begin !== 'start' && begin !== 'new') throw invalid('begin must be `start` or `new`');
     const from = begin === 'start' ? '0' : '$';
     const words = ['XGROUP', 'CREATE', this.#stream.key, this.name, from, 'MKSTREAM'];
     await patiently(async () => {

@@ -52,6 +52,7 @@ export interface FollowOptions {
 
 const pageMax = 100;
 
+/** A handle to a Redis stream whose entries have the fields of `F`. Created by `stream`. */
 export class Stream<F extends object> extends Collection<F[FieldOf<F>]> {
   protected override readonly kind = 'stream';
 
@@ -68,15 +69,15 @@ export class Stream<F extends object> extends Collection<F[FieldOf<F>]> {
     const { maxLength, ...rest } = options;
     const trim = maxLength === undefined ? [] : ['MAXLEN', wholeText('maxLength', maxLength)];
     const pairs = Object.entries(fields).flatMap(([name, value]) => [name, this.encode(value)]);
-    if (pairs.length === 0) throw invalid('an entry has a field at least');
+    if (pairs.length === 0) throw invalid('an entry must have at least one field');
     return textOf(await this.change(['XADD', this.key, ...trim, '*', ...pairs], false, rest));
   }
 
+  /** Returns the entries in a range of IDs, by default all of them (XRANGE, XREVRANGE). */
   async entries(range: EntryRange = {}): Promise<StreamEntry<F>[]> {
     checkNames(range, RANGE_NAMES);
     const { from = '-', to = '+', order = 'oldest', limit, ...options } = range;
-    if (order !== 'oldest' && order !== 'newest')
-      throw invalid('an order is `oldest` or `newest`, whichever comes first');
+    if (order !== 'oldest' && order !== 'newest') throw invalid('order must be `oldest` or `newest`');
     const way = order === 'oldest' ? ['XRANGE', this.key, from, to] : ['XREVRANGE', this.key, to, from];
     const count = limit === undefined ? [] : ['COUNT', wholeText('limit', limit)];
     return this.#entriesOf(await this.read([...way, ...count], options));

@@ -93,7 +93,7 @@ function namedTopics(topics: Topics): NamedTopics {
     if (isList(channels) && isList(patterns)) named = { channels, patterns };
   }
   if (named.channels.length + named.patterns.length > 0) return named;
-  throw invalid('say what to subscribe to: a channel, a list of them, or { channels, patterns }');
+  throw invalid('nothing to subscribe to: give a channel, a list of them, or { channels, patterns }');
 }
 
 interface Waiting<M> {
@@ -103,6 +103,10 @@ interface Waiting<M> {
 
 const done: IteratorReturnResult<undefined> = { done: true, value: undefined };
 
+/**
+ * An active subscription, created by `subscribe`. Iterate over it with `for await` unless it has a listener,
+ * and end it with `close` or `await using`.
+ */
 export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposable {
   readonly topics: NamedTopics;
   readonly #codec: Codec<M>;
@@ -188,7 +192,7 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
     this.#messages.push({ message, bytes });
     this.#bytes += bytes;
     if (this.#bytes <= waitingBytesMax) return;
-    const text = `${this.#messages.length} messages wait to be taken, ${this.#bytes} bytes, and the limit is ${waitingBytesMax}`;
+    const text = `${this.#messages.length} messages are buffered, ${this.#bytes} bytes, and the limit is ${waitingBytesMax}`;
     this.end(new DureError('overloaded', 'none', true, text));
   }
 
@@ -239,7 +243,7 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
 
   /** Iterates over all messages since the subscription began. Exiting the loop unsubscribes. */
   [Symbol.asyncIterator](): AsyncIterator<Message<M>, undefined> {
-    if (this.#listener !== undefined) throw invalid('the messages of this subscription go to its function');
+    if (this.#listener !== undefined) throw invalid('a subscription with a listener cannot be iterated');
     return {
       next: () => this.#next(),
       return: async () => {

@@ -64,7 +64,7 @@ export class Subscriptions implements NodeWatcher {
         },
       };
       const late = (): void => {
-        const message = 'no node has begun the subscription within the deadline';
+        const message = 'no node confirmed the subscription within the deadline';
         beginning.reject(new DureError('deadline-exceeded', 'none', true, message));
       };
       const timer = setTimeout(late, deadlineMs);

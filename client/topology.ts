@@ -60,7 +60,7 @@ function textOf(value: RespValue | undefined): string {
 }
 
 function malformed(): DureError {
-  return new DureError('protocol', 'none', true, 'the answer to CLUSTER SLOTS is not understood');
+  return new DureError('protocol', 'none', true, 'unexpected reply to CLUSTER SLOTS');
 }
 
 /**

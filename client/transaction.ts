@@ -58,6 +58,7 @@ export type TransactionResult<T, O> = O extends { readonly get: string } | { rea
       ? number
       : undefined;
 
+/** The results of an array of operations, as a tuple in the same order. */
 export type TransactionResults<T, O extends readonly TransactionOperation<T>[]> = {
   -readonly [K in keyof O]: TransactionResult<T, O[K]>;
 };
@@ -105,7 +106,7 @@ function stepsOfPut<T>(
 
 function stepOfIncrement(key: string, by = 1): RawStep {
   if (Number.isSafeInteger(by)) return { key, word: 'INCRBY', argument: String(by) };
-  throw invalid('`by` of an increment is a whole number');
+  throw invalid('`by` of an increment must be an integer');
 }
 
 function stepsOf<T>(host: TransactionHost<T>, operation: TransactionOperation<T>): readonly RawStep[] {
@@ -144,13 +145,13 @@ function checkSlot(steps: readonly RawStep[]): void {
   const stray = steps.find(({ key }) => slotOfText(key) !== slot);
   if (stray === undefined) return;
   throw invalid(
-    `the keys of a transaction must lie in one slot, and \`${first}\` and \`${stray.key}\` do not: give them a common {tag}, as in {user7}:cart and {user7}:total`,
+    `the keys of a transaction must be in one slot, and \`${first}\` and \`${stray.key}\` are not: give them a common {tag}, as in {user7}:cart and {user7}:total`,
   );
 }
 
 const reasons: Readonly<Partial<Record<RawStep['word'], string>>> = {
-  EXISTS: 'is not there',
-  ABSENT: 'is there already',
+  EXISTS: 'does not exist',
+  ABSENT: 'already exists',
   VERSION: 'changed since it was read',
   VALUE: 'has another value',
 };
@@ -166,8 +167,8 @@ function failure(
   if (odd !== undefined) {
     const why =
       odd.word === 'COMMAND'
-        ? 'is no such collection, or is put or deleted by an operation before'
-        : 'holds no whole number, or the sum is too large';
+        ? 'is not a collection of that type, or an earlier operation puts or deletes it'
+        : 'does not hold an integer, or the sum overflows';
     return new DureError('WRONGTYPE', 'fail', false, `\`${odd.key}\` ${why}; nothing was written`);
   }
   const words = unmet.map(({ key, word }) => `\`${key}\` ${reasons[word]}`);
@@ -216,7 +217,7 @@ export async function transactList<T>(
       return host.decode(result);
     } catch (error) {
       const { message, cause } = error as DureError;
-      throw new DureError('codec', 'unknown', false, `the transaction was done, and ${message}`, cause);
+      throw new DureError('codec', 'unknown', false, `the transaction committed, but ${message}`, cause);
     }
   });
 }
@@ -267,6 +268,7 @@ export class Transaction<T> {
     return this.#host.merged(full, (await read).values, options);
   }
 
+  /** Sets the value of a key when the transaction commits. */
   put(key: string, value: T, { ttlMs }: { readonly ttlMs?: number | undefined } = {}): void {
     const full = this.#host.full(key);
     this.#steps.push(...stepsOfPut(this.#host, full, value, ttlMs));
@@ -274,6 +276,7 @@ export class Transaction<T> {
     this.#changed.delete(full);
   }
 
+  /** Deletes a key when the transaction commits. */
   delete(key: string): void {
     const full = this.#host.full(key);
     this.#steps.push({ key: full, word: 'DEL' });
@@ -327,7 +330,7 @@ export async function transactFunction<T, R>(
     if (!(error instanceof PreconditionError)) throw error;
     const waitMs = fullJitterMs(run, conflictBaseMs, conflictLimitMs, Math.random);
     if (run >= runsMax || waitMs >= limits().deadlineMs) {
-      const message = `others changed what the transaction read, ${run} times: ${error.message}`;
+      const message = `the transaction conflicted with concurrent writes ${run} times: ${error.message}`;
       throw new PreconditionError(message, [], true);
     }
     await new Promise((resolve) => setTimeout(resolve, waitMs));

@@ -31,7 +31,7 @@ export function withoutUrls<T>(options: ConnectOptions<T>): ConnectOptions<T> {
     if (typeof node !== 'string' || !/^rediss?:/.test(node)) return node as string;
     const match = urlPattern.exec(node);
     if (match === null) {
-      throw invalid(`\`${masked(node)}\` is no address: write redis://user:password@host:port`);
+      throw invalid(`\`${masked(node)}\` is not an address: write redis://user:password@host:port`);
     }
     const [, secure, user = '', password = '', address = '', database = ''] = match;
     said = {

@@ -5,6 +5,7 @@
 
 import { type ChangeOptions, Collection, numberOf, type ReadOptions, wholeText } from './collection.ts';
 
+/** A handle to a Redis set. Values are equal if their encodings are equal. Created by `set`. */
 export class ValueSet<T> extends Collection<T> {
   protected override readonly kind = 'set';
 
@@ -46,6 +47,7 @@ export class ValueSet<T> extends Collection<T> {
     return numberOf(await this.change(['SREM', this.key, ...this.#encoded(values)], true, options));
   }
 
+  /** Returns true if the value is in the set (SISMEMBER). */
   async has(value: T, options?: ReadOptions): Promise<boolean> {
     return numberOf(await this.read(['SISMEMBER', this.key, this.encode(value)], options)) === 1;
   }

@@ -60,7 +60,7 @@ class OwnCall extends Call {
   }
 }
 
-const ofCollection = 'a command on a collection asks nothing of a server' as never;
+const ofCollection = 'collection commands do not use the server context' as never;
 
 export class LocalCommands {
   readonly #node: NodeApi;

@@ -34,12 +34,7 @@ function callableOf(node: NodeApi, { lua, functionName, isReadOnly }: Script<num
   if (found === undefined) throw new DureError('ERR', 'fail', false, `there is no function ${functionName}`);
   const { name, script, isWithoutWrites } = found;
   if (isReadOnly && !isWithoutWrites) {
-    throw new DureError(
-      'ERR',
-      'fail',
-      false,
-      `the function ${name} may write, and was declared to read only`,
-    );
+    throw new DureError('ERR', 'fail', false, `the function ${name} may write, and was declared read-only`);
   }
   return { name, script, isReadOnly: isWithoutWrites };
 }
@@ -62,9 +57,9 @@ export async function runLocally(
   args: readonly ScriptArgument[],
 ): Promise<RespValue> {
   const names = keys.map((key) => byteString(utf8Bytes(key)));
-  if (names.length === 0) throw invalid('a script that a node runs for its application names a key at least');
+  if (names.length === 0) throw invalid('a script run on an embedded node needs at least one key');
   if (database === 0 && names.some((name) => slotOf(name) !== slotOf(names[0]!))) {
-    throw invalid('the keys of a script lie in one slot: give them a common {tag}');
+    throw invalid('the keys of a script must be in one slot: give them a common {tag}');
   }
   let given: Uint8Array[];
   try {

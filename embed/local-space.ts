@@ -13,6 +13,7 @@ export interface Peeked<T> {
 
 const oneReplica: readonly string[] = ['R=1', 'W=1', 'SLOPPY'];
 
+/** A `Space` of an embedded node, which can also read the local replica synchronously with `peek`. */
 export class LocalSpace<T> extends Space<T> {
   readonly #store: LocalStore;
   readonly #codec: Codec<T>;

@@ -56,6 +56,7 @@ export interface NodeMetrics {
   /** Merged siblings that were written back. `mergesFailed` counts the write-backs that failed. */
   readonly mergesWritten: number;
   readonly mergesFailed: number;
+  /** Calls currently in flight. */
   readonly callsUnderWay: number;
   /** Near cache hits. The cache holds only keys that have no local replica. */
   readonly nearHits: number;
@@ -446,7 +447,7 @@ export class LocalStore implements Store, CallHost {
     }
     if (deadlineMs === undefined) return;
     if (typeof deadlineMs !== 'number' || !(deadlineMs <= deadlineMsMax)) {
-      throw invalid(`deadlineMs is a number of milliseconds up to ${deadlineMsMax}`);
+      throw invalid(`deadlineMs must be a number of milliseconds up to ${deadlineMsMax}`);
     }
     if (deadlineMs > 0) return;
     const message = 'the deadline of the call passed before anything was done';
@@ -456,7 +457,7 @@ export class LocalStore implements Store, CallHost {
   #call<T>(attempt: Attempt<T>, options: CallOptions | undefined): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       if (this.#calls.size >= this.#options.callsMax) {
-        const message = `${this.#calls.size} calls are under way; nothing was done; try again later`;
+        const message = `${this.#calls.size} calls are in flight; nothing was done; try again later`;
         reject(new DureError('overloaded', attempt.isWrite ? 'fail' : 'none', true, message));
         return;
       }

@@ -39,6 +39,10 @@ import { LocalSpace } from './local-space.ts';
 import { LocalStore, type NodeMetrics } from './local-store.ts';
 import { type NodeOptions, type Plan, type PolicyOption, planOf } from './options.ts';
 
+/**
+ * A cluster member in this process, created by `createNode`. It has the same key, collection,
+ * publish/subscribe and script API as a `Client`.
+ */
 export class EmbeddedNode<T> extends LocalSpace<T> {
   /** The node's ID in the cluster (`nodeId`). */
   readonly id: string;

@@ -19,10 +19,12 @@ import type { PeersConfig } from '../src/main/config/tls.ts';
 import { LOG_SILENT, type Log } from '../src/ports/log.ts';
 import { DATABASE_COUNT } from '../src/ring/databases.ts';
 
+/** One member of a statically configured cluster. */
 export interface MemberOptions {
   readonly id: string;
   /** The host that other nodes connect to. Default 127.0.0.1. */
   readonly host?: string;
+  /** The port for traffic between nodes. */
   readonly peerPort: number;
   /** The port for Redis clients. Default: none. */
   readonly respPort?: number;
@@ -58,6 +60,7 @@ export interface PolicyRuleOption {
 /** Makes all settings optional, and allows sizes and durations as strings such as `64MiB` and `500ms`. */
 type Loose<T> = { readonly [K in keyof T]?: T[K] | (T[K] extends number ? number | string : T[K]) };
 
+/** Options of `createNode`. */
 export interface NodeOptions<T> {
   /** The node's ID, unique in the cluster. It must never change. */
   readonly nodeId: string;
@@ -88,6 +91,7 @@ export interface NodeOptions<T> {
   readonly dataDir?: string;
   /** Keeps data in memory only. Give either this or `dataDir`. */
   readonly memory?: true;
+  /** The `storage` settings; see docs/reference/settings.md. */
   readonly storage?: Loose<Omit<StorageConfig, 'engine'>>;
   /** The replication factor N. Default 3, or the number of members if that is smaller. */
   readonly replicas?: number;
@@ -95,8 +99,11 @@ export interface NodeOptions<T> {
   readonly partitions?: number;
   /** The policy of keys that match no rule in `policies`. Default `PA/EC`. */
   readonly policy?: PolicyOption;
+  /** Policies for key prefixes. */
   readonly policies?: readonly PolicyRuleOption[];
+  /** The `limits` settings; see docs/reference/settings.md. */
   readonly limits?: Loose<LimitsConfig>;
+  /** The `http` settings; see docs/reference/settings.md. */
   readonly http?: Partial<HttpConfig>;
   /**
    * The certificate files with which nodes authenticate each other. See `peers` in
@@ -131,6 +138,7 @@ export interface NodeOptions<T> {
   readonly repeatWrites?: boolean;
   /** Default time limit for a call, including retries, in milliseconds. Default 5000. */
   readonly deadlineMs?: number;
+  /** Limits the number of retries. */
   readonly retryBudget?: RetryBudgetOptions;
   /** Enables an in-process cache for keys that have no replica on this node. Default: disabled. */
   readonly nearCache?: NearCacheOptions;

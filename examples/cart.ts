@@ -1,31 +1,32 @@
 /**
- * A shopping cart that merges: whatever two devices put in at the same time, on two sides of a cut network or
- * a millisecond apart, is in the cart afterwards.
+ * A shopping cart that merges concurrent updates. Items added on two devices at once, even on opposite sides
+ * of a network partition, all end up in the cart.
  *
- * `npm start`, and in another terminal `npx node examples/cart.ts [host:port …]`
+ * Run `npm start`, and in another terminal `npx node examples/cart.ts [host:port …]`.
  *
- * Each time something is put in, it gets an id of its own. A cart is the ids that are in it and the ids that were taken
- * out. Two carts merge into one by putting all ids together and leaving out those that were taken out of either. So
+ * The cart is an observed-remove set. Every addition gets a unique ID, and a cart holds the IDs that were
+ * added and those that were removed. Merging takes the union of the additions, minus the union of the
+ * removals. So:
  *
- * - nothing that was put in is lost, on whichever side;
- * - what was taken out stays out, even if the other side still had it (in Amazon's own cart it came back:
- *   DeCandia et al. 2007, section 4.4);
- * - what is put in while another device takes the same item out stays in: its id had not been seen;
- * - merging twice, in any order, gives the same, so it does no harm that a write is repeated.
+ * - No addition is lost.
+ * - A removed item stays removed, even if the other side still had it. In Amazon's cart it could reappear
+ *   (DeCandia et al. 2007, section 4.4).
+ * - An addition wins over a concurrent removal of the same item, which had not seen its ID.
+ * - Merging is idempotent and commutative, so retrying a write is harmless.
  *
- * The cluster does its part by keeping concurrent carts side by side (`siblings`) until somebody merges them. Here
- * the client asks for that; a cluster of one's own says it once, for all keys of the prefix:
+ * The cluster keeps concurrent carts as siblings until a client merges them. Here the client requests that
+ * itself. In your own cluster, configure it once for the prefix:
  * `policies: [{prefix: 'cart:', policy: 'PA/EC SIBLINGS TTL=30d'}]`.
  */
 
 import { randomBytes } from 'node:crypto';
-// In a project of your own: from 'dure/client'.
+// In your own project, import from 'dure/client'.
 import { type Client, connect, DureError, type Space } from '../client/index.ts';
 
 export interface Cart {
-  /** What lies in the cart, by id. */
+  /** The lines in the cart, by ID. */
   readonly lines: Readonly<Record<string, Line>>;
-  /** Ids of what was taken out. */
+  /** The IDs of removed lines. */
   readonly taken: readonly string[];
 }
 
@@ -36,7 +37,7 @@ export interface Line {
 
 export const emptyCart: Cart = { lines: {}, taken: [] };
 
-/** One cart of several that were written concurrently. */
+/** Merges carts that were written concurrently. */
 export function mergeCarts(carts: readonly Cart[]): Cart {
   const taken = new Set(carts.flatMap((cart) => cart.taken));
   const lines = carts.flatMap((cart) => Object.entries(cart.lines)).filter(([id]) => !taken.has(id));
@@ -48,7 +49,7 @@ export function putIn(cart: Cart, item: string, count = 1): Cart {
   return { ...cart, lines: { ...cart.lines, [id]: { item, count } } };
 }
 
-/** Takes out all of an item that is known to lie there. */
+/** Removes all lines of an item that this version of the cart contains. */
 export function takeOut(cart: Cart, item: string): Cart {
   const lines = Object.entries(cart.lines);
   const out = lines.filter(([, line]) => line.item === item).map(([id]) => id);
@@ -58,14 +59,14 @@ export function takeOut(cart: Cart, item: string): Cart {
   };
 }
 
-/** How many of each item there are, by name. */
+/** Returns the quantity of each item, sorted by name. */
 export function contents(cart: Cart = emptyCart): Record<string, number> {
   const counts = new Map<string, number>();
   for (const { item, count } of Object.values(cart.lines)) counts.set(item, (counts.get(item) ?? 0) + count);
   return Object.fromEntries([...counts].sort(([a], [b]) => (a < b ? -1 : 1)));
 }
 
-/** All carts: their keys begin with `cart:`, and each `get` and `update` merges what it finds. */
+/** Returns the space of all carts. Its keys start with `cart:`, and `get` and `update` merge siblings. */
 export function cartsOf(client: Client<unknown>): Space<Cart> {
   return client.space<Cart>('cart:', { merge: mergeCarts, ttlMs: 30 * 86_400_000 });
 }
@@ -75,7 +76,7 @@ function shown(cart: Cart | undefined): string {
   return items.length === 0 ? 'nothing' : items.join(', ');
 }
 
-/** Two devices of one customer, and what becomes of the cart. */
+/** Updates one customer's cart concurrently from two devices. */
 async function main(nodes: readonly string[]): Promise<void> {
   const consistency = { preset: 'PA/EC', conflicts: 'siblings' } as const;
   await using phoneClient = await connect({ nodes, consistency });

@@ -1,22 +1,24 @@
 /**
- * A queue of jobs for several workers that loses none, whoever dies: nodes, workers, or the network between.
+ * A reliable job queue for several workers. No job is lost when nodes, workers or the network fail.
  *
- * `npm start`, in other terminals `npx node examples/jobs.ts work`, and in one more `npx node examples/jobs.ts add sweep wash iron`
+ * Run `npm start`, then `npx node examples/jobs.ts work` in other terminals, and in one more
+ * `npx node examples/jobs.ts add sweep wash iron`.
  *
- * - A worker *moves* a job from the list of those that wait to a list of its own, and removes it there when it is done. The keys have the tag
- *   `{jobs}` in common, so they lie in one slot and the job is in one of the lists at any time.
- * - Each worker holds a lock by its name while it works. If the lock is free, its worker is dead, and others put back what it had.
- * - So a job is done at least once: again if its worker died before it could say that it was done. No two do it at a time, as long as
- *   who does it stops when its signal is aborted.
- * - `PC/EC` is asked for with each request, so this stays true while nodes fail.
+ * - A worker moves a job from the waiting list to its own list, and removes it from there when it is done.
+ *   The keys share the hash tag `{jobs}`, so the move is atomic and the job is always in one of the lists.
+ * - Each worker holds a lock under its name while it runs. If that lock is free, the worker is dead, and the
+ *   others requeue its jobs.
+ * - Jobs therefore run at least once: a job runs again if its worker dies before removing it. It never runs
+ *   on two workers at once, provided that the handler stops when its signal is aborted.
+ * - Every request uses `PC/EC`, so these guarantees hold during node failures.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-// In a project of your own: from 'dure/client'.
+// In your own project, import from 'dure/client'.
 import { connect, DureError, type List, type Space } from '../client/index.ts';
 
 export interface Job {
-  /** No two have the same. */
+  /** Must be unique. */
   readonly id: string;
   readonly what: string;
 }
@@ -24,9 +26,9 @@ export interface Job {
 export type CarryOut = (job: Job, signal: AbortSignal) => Promise<void>;
 
 export interface WorkOptions {
-  /** Ends the work, after the job at hand. */
+  /** Stops the worker after its current job. */
   readonly signal: AbortSignal;
-  /** So long after a worker died others take over what it had, milliseconds. Default 10,000. */
+  /** Time after a worker dies until others take over its jobs, in milliseconds. Default 10,000. */
   readonly takeOverMs?: number;
 }
 
@@ -35,22 +37,24 @@ export class JobQueue {
   readonly #name: string;
   readonly #waiting: List<Job>;
 
-  /** @param space a client, an embedded node, or a part of its keys */
+  /** @param space a client, an embedded node, or a space of either */
   constructor(space: Space<unknown>, name: string) {
     this.#space = space;
     this.#name = name;
     this.#waiting = space.list<Job>(`{${name}}waiting`);
   }
 
-  /** If it fails with outcome `unknown`, the job may be in the queue: look before it is added again. */
+  /**
+   * Adds a job. If this fails with outcome `unknown`, the job may be queued, so check before adding it again.
+   */
   async add(job: Job): Promise<void> {
     await this.#waiting.push(job);
   }
 
   /**
-   * Carries out jobs, one after the other.
-   * @param worker a name that no other worker has
-   * @param carryOut must stop when its signal is aborted: another does the job then
+   * Runs jobs one at a time.
+   * @param worker a name that is unique among the workers
+   * @param carryOut must stop when its signal is aborted, because another worker then takes over the job
    */
   async work(
     worker: string,
@@ -68,7 +72,7 @@ export class JobQueue {
           return !lock.signal.aborted;
         });
       } catch (error) {
-        // A node died, or all are away. What was moved by then is in the own list, and found there.
+        // A node failed or the cluster is unreachable. The next pass finds a job that was already moved.
         const isOver =
           error instanceof DureError && (error.code === 'aborted' || error.outcome === 'unknown');
         if (!isOver && !(error instanceof DureError && error.retryable)) throw error;
@@ -94,7 +98,7 @@ export class JobQueue {
     }
   }
 
-  /** Puts back what dead workers had. */
+  /** Requeues the jobs of dead workers. */
   async #takeOver(worker: string): Promise<void> {
     for (const other of await this.#workers.values()) {
       if (other === worker) continue;

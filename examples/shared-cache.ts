@@ -1,24 +1,24 @@
 /**
- * Three processes of one application share a cache. There is no cache server: each process is a member of the
- * cluster, holds a replica of what is cached, and reads it from its own memory.
+ * Three processes of one application share a cache without a cache server. Each process is a cluster member
+ * that holds a replica of the cache and reads it from its own memory.
  *
- * `npx node examples/shared-cache.ts` starts three processes; then, in another terminal,
+ * `npx node examples/shared-cache.ts` starts three processes. Then, in another terminal:
  *
  * ```
- * curl localhost:3001/page/42          made here: 250 ms
- * curl localhost:3002/page/42          from the cache, read in process 2, without a hop
+ * curl localhost:3001/page/42          rendered here: 250 ms
+ * curl localhost:3002/page/42          from the cache, read locally in process 2
  * curl -X DELETE localhost:3003/page/42
- * curl localhost:3001/page/42          made anew
+ * curl localhost:3001/page/42          rendered again
  * curl localhost:3002/stats
  * ```
  *
- * End one of them with kill -9: the other two have all that was cached, and go on. Start it again with
- * `npx node examples/shared-cache.ts --process 1`: it fetches the pages from the others by itself.
+ * Kill one process with kill -9: the other two keep the whole cache and continue. Restart it with
+ * `npx node examples/shared-cache.ts --process 1`, and it rebuilds its replica from the others.
  *
- * Reading the replica in one's own process is quick; what another process wrote a moment ago may not be in it yet. That
- * is `PA/EL`: reads are answered by one replica, writes are acknowledged by one and reach the others within a
- * millisecond or so. For a cache that is right, as long as pages go away by themselves (`TTL`). Where a reader must not
- * see what was replaced, read with `{consistency: 'PC/EC'}`, which asks a second process.
+ * The policy is `PA/EL`: one replica answers a read or acknowledges a write, and writes reach the others in
+ * about a millisecond. Local reads are fast, but may miss another process's latest write. That suits a cache
+ * whose entries expire (`TTL`). Where a stale read is not acceptable, read with `{consistency: 'PC/EC'}`,
+ * which also asks a second process.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -26,14 +26,14 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-// In a project of your own: from 'dure'.
+// In your own project, import from 'dure'.
 import { createNode, DureError, type EmbeddedNode, type LocalSpace } from '../embed/index.ts';
 
 const { values: flags } = parseArgs({
   options: {
-    /** 1 to 3; left out: all of them, each a process of its own. */
+    /** 1 to 3. If omitted, all three are started as child processes. */
     process: { type: 'string' },
-    /** HTTP ports are this + 1 to 3, peer ports + 11 to 13. */
+    /** The base port: HTTP uses this + 1 to 3, and peer traffic this + 11 to 13. */
     port: { type: 'string', default: '3000' },
   },
 });
@@ -45,7 +45,7 @@ interface Page {
   readonly madeBy: string;
 }
 
-/** What is worth caching: it takes a while. */
+/** Simulates an expensive computation that is worth caching. */
 async function makePage(id: string, madeBy: string): Promise<Page> {
   await delay(250);
   return { html: `<h1>Page ${id}</h1>`, madeBy };
@@ -78,7 +78,7 @@ async function answer(
   return undefined;
 }
 
-/** One process of the application. */
+/** Runs one process of the application. */
 async function runApplication(n: number): Promise<void> {
   const node = await createNode({
     nodeId: `app${n}`,
@@ -91,7 +91,7 @@ async function runApplication(n: number): Promise<void> {
   node.on('member', ({ id, live, reason }) =>
     console.log(`app${n}: ${id} is ${live ? 'there' : 'gone'} (${reason})`),
   );
-  // A node never ends the process it lives in. This application works without a cache, so it goes on.
+  // A failed node never exits its process. This application can work without the cache, so it continues.
   node.on('failed', ({ reason }) => console.error(`app${n}: the cache is off: ${reason}`));
   const pages = node.space<Page>('page:');
 
@@ -117,7 +117,7 @@ async function runApplication(n: number): Promise<void> {
   for (const signal of ['SIGTERM', 'SIGINT'] as const) process.once(signal, stop);
 }
 
-/** All three, ended together. */
+/** Starts all three processes, and forwards termination signals to them. */
 function runAll(): void {
   const script = fileURLToPath(import.meta.url);
   const children: ChildProcess[] = [1, 2, 3].map((n) =>

@@ -1,23 +1,25 @@
 /**
- * Tickets for a show with few seats, sold by several programs at once: no seat is sold twice, and one program alone counts the
- * money.
+ * Several processes sell tickets for one show concurrently. No seat is sold twice, and exactly one process
+ * totals the revenue.
  *
- * `npm start`, and in two other terminals at once `npx node examples/tickets.ts [SHOW [host:port …]]`
+ * Run `npm start`, and then `npx node examples/tickets.ts [SHOW [host:port …]]` in two other terminals at
+ * once.
  *
- * - A sale reads how many seats are left, takes one and writes the ticket, as one transaction. If another program was
- *   quicker, it runs again. The keys have the tag `{SHOW}` in common, so they lie in one slot.
- * - The count is made under a lock. Who comes later finds it done.
- * - `PC/EC` is asked for with each request, so this stays true while nodes fail. A cluster of one's own says it once:
- *   `policies: [{prefix: 'show:', policy: 'PC/EC'}]`.
+ * - A sale is one transaction: it reads the number of seats left, decrements it and writes the ticket. On a
+ *   conflict with another process it runs again. The keys share the hash tag `{SHOW}`, so they are in one
+ *   slot.
+ * - The revenue is totalled under a lock. Later processes find that it is already done.
+ * - Every request uses `PC/EC`, so these guarantees hold during node failures. In your own cluster, configure
+ *   it once: `policies: [{prefix: 'show:', policy: 'PC/EC'}]`.
  */
 
-// In a project of your own: from 'dure/client'.
+// In your own project, import from 'dure/client'.
 import { type Client, connect, DureError } from '../client/index.ts';
 
 const seats = 20;
 const price = 12;
 
-/** Sells one seat. @returns its number, or undefined when all are sold */
+/** Sells one seat. Returns its number, or undefined if the show is sold out. */
 export function sell(client: Client<unknown>, show: string, buyer: string): Promise<number | undefined> {
   const left = `show:{${show}}left`;
   return client.transaction(async (transaction) => {
@@ -30,7 +32,7 @@ export function sell(client: Client<unknown>, show: string, buyer: string): Prom
   });
 }
 
-/** Counts the money, unless that is done. @returns whether this program did it */
+/** Totals the revenue unless that is already done. Returns true if this process did it. */
 export async function count(client: Client<unknown>, show: string): Promise<boolean> {
   const sold = `show:{${show}}sold`;
   const money = `show:{${show}}money`;

@@ -69,7 +69,7 @@ export class RowIndex {
     const mask = this.#mask;
     let gap = (hash << 1) & mask;
     while (buckets[gap + 1] !== row) {
-      assert(buckets[gap + 1] !== 0, 'a row that is taken out of the index is in it');
+      assert(buckets[gap + 1] !== 0, 'a removed row is in the index');
       gap = (gap + 2) & mask;
     }
     for (let at = (gap + 2) & mask; buckets[at + 1] !== 0; at = (at + 2) & mask) {

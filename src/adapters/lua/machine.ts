@@ -109,7 +109,7 @@ export class LuaMachine {
     const { memory, __indirect_function_table: table } = this.exports;
     this.bytes = new Uint8Array(memory.buffer);
     this.view = new DataView(memory.buffer);
-    assert(table.grow(1) === tickAt, 'the place of tick is the first free one');
+    assert(table.grow(1) === tickAt, 'tick gets the first free table index');
     table.set(
       tickAt,
       wrapPlain(() => this.tick()),

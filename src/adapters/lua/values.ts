@@ -126,7 +126,7 @@ export class LuaValues {
         this.#pushNull(L);
         return;
       default:
-        assert(false, 'a command of a script has one reply, which does not lie in a row');
+        assert(false, 'a command in a script returns a single, unpacked reply');
     }
   }
 

@@ -159,7 +159,7 @@ function meteredCode(reader: Reader, check: readonly number[]): Uint8Array {
       parts.push(reader.bytes.subarray(copied, reader.at), check);
       copied = reader.at;
     }
-    assert(reader.at === end, 'a function ends where it says');
+    assert(reader.at === end, 'a function body has its declared size');
     parts.push(reader.bytes.subarray(copied, end));
     bodies.push(lebOf(parts.reduce((sum, { length }) => sum + length, 0)), ...parts);
   }

@@ -217,7 +217,7 @@ testBoth('a key that holds something else is named, and left as it is', async (s
   await space.put('value', [1, 2]);
   const wrong = await failure(space.list('value').push(3));
   assert.deepEqual([wrong.code, wrong.outcome, wrong.retryable], ['WRONGTYPE', 'fail', false]);
-  assert.match(wrong.message, /:value` is no list: it holds a value that was `put`/);
+  assert.match(wrong.message, /:value` is not a list: it holds a plain value/);
   assert.equal((await failure(space.hash('value').getAll())).outcome, 'none');
   assert.equal((await failure(space.sortedSet('value').take())).code, 'WRONGTYPE');
   assert.deepEqual(await space.get('value'), [1, 2]);
@@ -235,7 +235,7 @@ testBoth('a key that holds something else is named, and left as it is', async (s
   for (const take of [space.list('a').take(), space.sortedSet('z').pop()]) {
     const lost = await failure(take);
     assert.deepEqual([lost.code, lost.outcome], ['codec', 'unknown']);
-    assert.match(lost.message, /it was taken, and is "plain"/);
+    assert.match(lost.message, /it was already removed, and its content is "plain"/);
   }
   await assert.rejects(async () => space.list('a', { ttlMs: 5 } as never), { code: 'invalid' });
   assert.equal((await failure(space.list('a').size({ deadlineMs: 0 }))).code, 'deadline-exceeded');

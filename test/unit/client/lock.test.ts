@@ -55,7 +55,7 @@ test('one holds a lock, the next one gets it with a greater number', () =>
     assert.equal(first.fence, 1);
     const error = await failure(node.lock('orders', { waitMs: 0 }));
     assert.deepEqual([error.code, error.outcome, error.retryable], ['locked', 'fail', true]);
-    assert.match((await failure(node.lock('orders', { waitMs: 30 }))).message, /`orders`.* for 30 ms/);
+    assert.match((await failure(node.lock('orders', { waitMs: 30 }))).message, /`orders`.*waited 30 ms/);
     const waiting = node.lock('orders');
     await first.release();
     await first.release();
@@ -168,7 +168,7 @@ test('the holder is told when the lock cannot be renewed, and when somebody remo
   assert.equal(next.fence, 2);
   store.node.rows.delete('lock:{x}');
   await until(() => next.signal.aborted, 'it is gone');
-  assert.match(String(next.signal.reason), /somebody else removed it/);
+  assert.match(String(next.signal.reason), /its key was removed or overwritten/);
 });
 
 test('a holder releases its own lock and no other', async () => {

@@ -69,7 +69,7 @@ testBoth('elements of collections are changed with the rest, or nothing is', asy
     ]),
   );
   assert.deepEqual([error.code, error.outcome], ['WRONGTYPE', 'fail']);
-  assert.match(error.message, /\{c\}cart` is no such collection/);
+  assert.match(error.message, /\{c\}cart` is not a collection of that type/);
   assert.deepEqual(await space.list('{c}jobs').slice(), ['next']);
 });
 
@@ -88,7 +88,7 @@ testBoth('checks that fail are named, and nothing is written', async (space) => 
   assert.deepEqual(error.failed, [2, 3, 4]);
   assert.match(
     error.message,
-    /:\{c\}a` is there already, .*has another value.*changed since it was read; nothing/,
+    /:\{c\}a` already exists, .*has another value.*changed since it was read; nothing/,
   );
   assert.equal(await space.get('{c}new'), undefined);
   await space.transaction([
@@ -160,12 +160,12 @@ testBoth('a value that expired since it was read is one that changed', async (sp
 testBoth('what cannot be a transaction is refused before anything is sent', async (space) => {
   const calls: readonly (readonly [RegExp, () => Promise<unknown>])[] = [
     [
-      /`\w+:a` and `\w+:b` do not: give them a common \{tag\}/,
+      /`\w+:a` and `\w+:b` are not: give them a common \{tag\}/,
       () => space.transaction([{ get: 'a' }, { get: 'b' }]),
     ],
     [/`incr` is no option/, () => space.transaction([{ incr: 'a' } as never])],
-    [/whole number/, () => space.transaction([{ increment: 'a', by: 0.5 }])],
-    [/ttlMs is a whole number/, () => space.transaction([{ put: 'a', value: 1, ttlMs: 0 }])],
+    [/must be an integer/, () => space.transaction([{ increment: 'a', by: 0.5 }])],
+    [/ttlMs must be a positive integer/, () => space.transaction([{ put: 'a', value: 1, ttlMs: 0 }])],
     [/a list of operations, or a function/, () => space.transaction({} as never)],
     [/`ttl` is no option of a call/, () => space.transaction([{ get: 'a' }], { ttl: 1 } as never)],
     [

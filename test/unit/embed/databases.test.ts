@@ -27,7 +27,7 @@ test('all doors lead to the same database', async () => {
         { put: 'b', value: 2 },
         { increment: 'c', by: 3 },
       ]),
-      /must lie in one slot/,
+      /must be in one slot/,
     );
     await node.transaction([{ get: 'b' }, { put: 'd', value: 4 }]);
     const keys = async (store: typeof client | typeof node): Promise<string[]> => {
