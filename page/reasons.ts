@@ -173,18 +173,18 @@ const count = String.raw`(\d[\d,]*)`;
 /** What stands in the words of `src/node/api/verdict.ts` and its kind, and how that is said in Korean. */
 const figures: readonly (readonly [english: string, korean: string])[] = [
   [`silent for ${time}`, '$1 동안 응답 없음'],
-  [`${count} rows? waits? for it`, '기다리는 행 $1개'],
+  [`${count} hints? (?:is|are) pending`, '기다리는 행 $1개'],
   [String.raw`${count} of ${count} partitions \((\d+) % of the keys\)`, '파티션 $2개 중 $1개(키의 $3 %)'],
   [String.raw`${count} of ${count} partitions(?! \()`, '파티션 $2개 중 $1개'],
-  [`and ${count} as far as the nodes in reach know them`, '닿는 노드가 아는 만큼은 $1개'],
-  [`only one copy .*; ${count} are wanted`, '복제본 1개, 필요한 수 $1개'],
-  [`only ${count} copies .*; ${count} are wanted`, '복제본 $1개, 필요한 수 $2개'],
-  ['as much as (.+?) of (.+?) of rows', '$2 중 $1 사용'],
-  [String.raw`${count} rows? that \S+ keeps`, '행 $1개'],
+  [`and ${count} more from the reachable replicas only`, '닿는 노드가 아는 만큼은 $1개'],
+  [`only one replica, .*; ${count} are configured`, '복제본 1개, 필요한 수 $1개'],
+  [`only ${count} replicas .*; ${count} are configured`, '복제본 $1개, 필요한 수 $2개'],
+  ['holds (.+?) of (.+?) of hints', '$2 중 $1 사용'],
+  [String.raw`${count} rows? that \S+ holds`, '행 $1개'],
   [`from up to ${time} ago`, '최대 $1 전 쓰기부터 없음'],
-  [`made whole, for ${time} now`, '$1 전부터'],
-  [`about ${time} to go`, '약 $1 남음'],
-  [`in ${count} partitions?, for ${time}`, '파티션 $1개, $2 동안'],
+  [`has been rebuilding for ${time}`, '$1 전부터'],
+  [`about ${time} remaining`, '약 $1 남음'],
+  [`in ${count} partitions? for ${time}`, '파티션 $1개, $2 동안'],
   [String.raw`beginning with (\S+) \((.+?)\)`, '$1…로 시작하는 키($2)'],
   [`${count} since start, the last ${time} ago`, '시작 후 $1번 거부, 마지막은 $2 전'],
   [
@@ -196,8 +196,8 @@ const figures: readonly (readonly [english: string, korean: string])[] = [
     '$1…로 시작하는 키를 쓴 곳 최대 $2개, 한도 $3개',
   ],
   [`expires in ${count} days`, '$1일 후 만료'],
-  [String.raw`(\S+) does not reach (\S+?)[,;]`, '$1 → $2'],
-  [String.raw`(\S+) and (\S+) do not reach each other`, '$1 ↔ $2'],
+  [String.raw`(\S+) cannot reach (\S+?)[,;]`, '$1 → $2'],
+  [String.raw`(\S+) and (\S+) cannot reach each other`, '$1 ↔ $2'],
 ];
 const patterns = figures.map(([english, korean]) => [new RegExp(english), korean] as const);
 
@@ -218,7 +218,7 @@ export function figuresInKorean({
 /** The sentence below the verdict (`src/main/cli/status-view.ts`) in Korean. */
 export function adviceInKorean(advice: string): string {
   return advice.replace(
-    /^Locks and unique numbers need policy PC\/EC \((.+?)\); the keys of (.+) have another one, .*$/,
+    /^Locks and unique numbers need policy PC\/EC \((.+?)\); the keys of (.+) have a different policy, .*$/,
     '잠금과 고유 번호에는 PC/EC 정책이 필요합니다($1). 지금은 $2 키의 정책이 달라, 노드가 고장 나면 두 클라이언트가 모두 얻을 수 있습니다.',
   );
 }

@@ -123,32 +123,32 @@ const findMissed: Deed = async (stage) => {
 
 export const TOURS: readonly Tour[] = [
   {
-    name: ['N, R, W: how many copies are asked', 'N, R, W: 복제본 몇 개에 물을까'],
+    name: ['N, R, W: how many replicas take part', 'N, R, W: 복제본 몇 개에 물을까'],
     steps: [
       {
         says: [
-          'Three nodes hold a copy of each key (N=3). Cut {1} off, and write: two copies are enough (W=2).',
+          'Three nodes hold a replica of each key (N=3). Isolate {1}, and write: two replicas are enough (W=2).',
           '키마다 복제본이 셋입니다(N=3). {1} 연결을 끊고 씁니다. 복제본 둘이면 충분합니다(W=2).',
         ],
         does: [at(0, all, 'SET name one', 'ok'), cut(1), at(0, 'R=1 W=2 STRICT', 'SET name two', 'ok')],
       },
       {
         says: [
-          'Ask one copy (R=1) on {1}: R+W is not more than N, so the answer may be old.',
+          'Read from one replica (R=1) on {1}: R+W is not greater than N, so the value may be stale.',
           '{1}에서 복제본 하나에만 묻습니다(R=1). R+W가 N보다 크지 않으므로 옛 값일 수 있습니다.',
         ],
         does: [at(1, 'R=1 W=2 STRICT', 'GET name', 'ok')],
       },
       {
         says: [
-          'Ask two (R=2): of any two copies one has the write. {1} reaches only its own, and refuses.',
+          'Read from two (R=2): one of any two replicas has the write. {1} reaches only itself, and rejects the read.',
           '둘에 묻습니다(R=2). 어느 둘을 골라도 하나는 새 값을 압니다. {1}은(는) 자기 것에만 닿으므로 거부합니다.',
         ],
         does: [at(0, 'R=2 W=2 STRICT', 'GET name', 'ok'), at(1, 'R=2 W=2 STRICT', 'GET name', 'refused')],
       },
       {
         says: [
-          'A write that waits for all (W=3) is refused while one is away. Mend the links, and it is done.',
+          'A write that needs all replicas (W=3) is rejected while one is unavailable. Restore the links, and it succeeds.',
           '셋을 모두 기다리는 쓰기(W=3)는 하나라도 없으면 거부됩니다. 연결을 복구하면 됩니다.',
         ],
         does: [
@@ -160,32 +160,32 @@ export const TOURS: readonly Tour[] = [
     ],
   },
   {
-    name: ['A cut network: answer or refuse', '끊긴 네트워크: 응답할까, 거부할까'],
+    name: ['Network partition: availability or consistency', '끊긴 네트워크: 응답할까, 거부할까'],
     steps: [
       {
         says: [
-          'Write a value, cut {1} off, and change the value on the other side.',
+          'Write a value, isolate {1}, and change the value on the majority side.',
           '값을 쓰고 {1} 연결을 끊은 뒤, 반대쪽에서 값을 바꿉니다.',
         ],
         does: [at(0, all, 'SET seat free', 'ok'), cut(1), at(0, 'PC/EC', 'SET seat ann', 'ok')],
       },
       {
         says: [
-          'Ask {1} for the newest value, and write there. It refuses both: it cannot know what the others do.',
+          'Try a linearizable read and a write on {1}. It rejects both, because it cannot reach a majority.',
           '{1}에 최신 값을 묻고, 써 봅니다. 나머지가 무엇을 하는지 알 수 없으므로 둘 다 거부합니다.',
         ],
         does: [at(1, 'PC/EC', 'GET seat', 'refused'), at(1, 'PC/EC', 'SET seat bob', 'refused')],
       },
       {
         says: [
-          'Ask it for any copy instead. It answers at once, and the answer is old.',
+          'Read from a single replica instead. It answers immediately, with a stale value.',
           '아무 복제본이나 달라고 합니다. 바로 답하지만 옛 값입니다.',
         ],
         does: [at(1, 'PA/EL', 'GET seat', 'ok')],
       },
       {
         says: [
-          'Mend the links, and ask for the newest value again.',
+          'Restore the links, and repeat the linearizable read.',
           '연결을 복구하고 최신 값을 다시 묻습니다.',
         ],
         does: [mend(1), at(1, 'PC/EC', 'GET seat', '"ann"')],
@@ -193,7 +193,7 @@ export const TOURS: readonly Tour[] = [
     ],
   },
   {
-    name: ['Siblings: two who did not know of each other', '동시 값: 서로 모르고 쓴 두 값'],
+    name: ['Siblings: concurrent writes', '동시 값: 서로 모르고 쓴 두 값'],
     steps: [
       {
         says: [
@@ -208,7 +208,7 @@ export const TOURS: readonly Tour[] = [
       },
       {
         says: [
-          'Who has read both writes one in their place, and says what was read (SEEN).',
+          'A client that has read both replaces them with one value, passing the context of its read (SEEN).',
           '둘 다 읽은 쪽이 무엇을 읽었는지(SEEN) 밝히고 하나로 바꿉니다.',
         ],
         does: [at(2, siblings, 'SET cart eggs+tea SEEN', 'ok'), at(0, siblings, 'GET cart', '"eggs+tea"')],
@@ -220,7 +220,7 @@ export const TOURS: readonly Tour[] = [
     steps: [
       {
         says: [
-          'For a node to stand in for others there must be one without a copy. If there are only three nodes, a fourth joins first; that takes a moment.',
+          'A fallback node must be a node that is not a replica of the key. If there are only three nodes, a fourth joins first; that takes a moment.',
           '대신 맡아 줄 노드는 복제본이 없는 노드입니다. 노드가 셋뿐이면 먼저 넷째가 참가하며, 시간이 조금 걸립니다.',
         ],
         does: [
@@ -233,21 +233,21 @@ export const TOURS: readonly Tour[] = [
       },
       {
         says: [
-          'Cut {0} and {1} off, each by itself, and write at {2}. {3} has no copy but stands in: two have acknowledged (W=2).',
+          'Isolate {0} and {1} separately, and write on {2}. {3} is not a replica but acts as a fallback node, so two nodes acknowledge (W=2).',
           '{0}, {1} 연결을 각각 끊고 {2}에 씁니다. 복제본이 없는 {3}이(가) 대신 맡아, 둘이 저장했다고 답합니다(W=2).',
         ],
         does: [cut(0, 2), at(2, 'PA/EC', 'SET name second', 'ok')],
       },
       {
         says: [
-          'Now the others are cut off, and {0} and {1} meet again. Two copies agree (R=2), on the old value: R+W>N does not help when others stood in.',
+          'Now the others are isolated, and {0} and {1} reconnect. Two replicas agree (R=2) on the old value: R+W>N does not prevent stale reads with a sloppy quorum.',
           '이번에는 나머지를 끊고 {0}, {1}을(를) 다시 잇습니다. 복제본 둘이 같은 답을 하지만(R=2) 옛 값입니다. 다른 노드가 대신 맡으면 R+W>N도 소용없습니다.',
         ],
         does: [cut(2, Number.POSITIVE_INFINITY), mend(0, 2), at(0, 'PA/EC', 'GET name', 'ok')],
       },
       {
         says: [
-          'Mend all links. What was kept is handed over: the write was late, and is not lost.',
+          'Restore all links. Hinted handoff delivers the write: it was delayed, not lost.',
           '모든 연결을 복구합니다. 맡아 둔 값이 전해집니다. 늦었을 뿐 잃지 않았습니다.',
         ],
         does: [mend(2, Number.POSITIVE_INFINITY), at(0, 'PA/EC', 'GET name', '"second"')],
@@ -259,7 +259,7 @@ export const TOURS: readonly Tour[] = [
     steps: [
       {
         says: [
-          'Cut {1} off. Each side writes a name, counts a visit and takes a lock, and is told that it is done.',
+          'Isolate {1}. Each side writes a name, counts a visit and takes a lock, and every command succeeds.',
           '{1} 연결을 끊습니다. 양쪽에서 이름을 쓰고, 방문을 세고, 잠금을 얻습니다. 모두 되었다고 답합니다.',
         ],
         does: [
@@ -274,7 +274,8 @@ export const TOURS: readonly Tour[] = [
       },
       {
         says: [
-          'Mend the links. The later write has won: one name is gone, two visits make one, and both had the lock. Siblings keep both values, and PC/EC would have refused one side.',
+          'Restore the links. The later write wins: one name is lost, two visits count as one, and both ' +
+            'sides held the lock. Siblings would keep both values, and PC/EC would have rejected one side.',
           '연결을 복구합니다. 나중 쓰기가 이겼습니다. 이름 하나가 사라졌고, 방문 둘이 하나가 되었고, 잠금은 둘 다 가졌습니다. 동시 값(SIBLINGS)은 둘 다 남기고, PC/EC는 한쪽을 거부했을 것입니다.',
         ],
         does: [
@@ -291,14 +292,14 @@ export const TOURS: readonly Tour[] = [
     steps: [
       {
         says: [
-          'Slow {0} down: to ask another node takes it 200 ms from now on. Then time each policy there.',
+          'Slow {0} down: a request to another node now takes it 200 ms. Then measure the latency of each policy there.',
           '{0}을(를) 느리게 합니다. 이제 다른 노드에 묻는 데 200 ms가 걸립니다. 정책마다 시간을 잽니다.',
         ],
         does: [slowDown, timePresets],
       },
       {
         says: [
-          'Nothing has failed, and yet there is a choice: wait for another node (EC), or not (EL). Mend the links.',
+          'Even without a failure there is a trade-off: wait for another node (EC), or not (EL). Restore the links.',
           '고장이 없어도 선택이 있습니다. 다른 노드를 기다리거나(EC), 기다리지 않거나(EL). 연결을 복구합니다.',
         ],
         does: [mend(0), timePresets],
@@ -306,11 +307,11 @@ export const TOURS: readonly Tour[] = [
     ],
   },
   {
-    name: ['Deletes: why they leave a trace', '삭제: 왜 흔적을 남기나'],
+    name: ['Deletes: why they leave a tombstone', '삭제: 왜 흔적을 남기나'],
     steps: [
       {
         says: [
-          'Write a key, cut {1} off, and delete it. {1} has not heard of that, and still shows it.',
+          'Write a key, isolate {1}, and delete the key. {1} has not received the delete, and still returns the value.',
           '키를 쓰고 {1} 연결을 끊은 뒤 삭제합니다. {1}은(는) 듣지 못해 아직 보여 줍니다.',
         ],
         does: [
@@ -322,7 +323,7 @@ export const TOURS: readonly Tour[] = [
       },
       {
         says: [
-          'Mend the links. The old value does not come back: a delete is a write, too, and the later one.',
+          'Restore the links. The old value does not come back: a delete writes a tombstone, which has the later timestamp.',
           '연결을 복구합니다. 옛 값은 되살아나지 않습니다. 삭제도 쓰기이고, 더 나중이기 때문입니다.',
         ],
         does: [mend(1), at(1, 'PA/EL', 'GET item', '(nil)'), at(0, 'PA/EL', 'GET item', '(nil)')],
@@ -330,25 +331,25 @@ export const TOURS: readonly Tour[] = [
     ],
   },
   {
-    name: ['Unknown: the third kind of answer', '알 수 없음: 세 번째 대답'],
+    name: ['Unknown: the third outcome of a write', '알 수 없음: 세 번째 대답'],
     steps: [
       {
         says: [
-          'Cut {1} off, and write there before it notices. It has sent the value, and nobody answers: it cannot know whether the write was done, and says so.',
+          'Isolate {1}, and write there before it detects the network partition. It sends the value and gets no acknowledgement, so it reports that the outcome is unknown.',
           '{1} 연결을 끊고, 알아채기 전에 씁니다. 값을 보냈지만 아무도 답하지 않습니다. 쓰기가 되었는지 알 수 없으므로 그렇게 말합니다.',
         ],
         does: [at(0, all, 'SET name ann', 'ok'), writeIntoCut],
       },
       {
         says: [
-          'Now it has noticed, and refuses at once: nothing was written, for sure.',
+          'Now it has detected the network partition, and rejects the write immediately: nothing was written.',
           '이제 알아챘으므로 바로 거부합니다. 아무것도 쓰지 않은 것이 확실합니다.',
         ],
         does: [at(1, 'PA/EC', 'SET name eve', 'refused')],
       },
       {
         says: [
-          'Mend the links, and read the key to know. The write comes true: {1} had kept it, and hands it on.',
+          'Restore the links, and read the key to learn the outcome. The write took effect: {1} had stored it, and now replicates it.',
           '연결을 복구하고 키를 읽어 확인합니다. 쓰기가 이루어졌습니다. {1}이(가) 갖고 있다가 전했습니다.',
         ],
         does: [mend(1), (stage) => stage.say(stage.cast[0]!, 'PA/EC', 'GET name', doubtful)],
@@ -356,11 +357,11 @@ export const TOURS: readonly Tour[] = [
     ],
   },
   {
-    name: ['All policies under a cut', '모든 정책 비교'],
+    name: ['All policies in a network partition', '모든 정책 비교'],
     steps: [
       {
         says: [
-          'Cut {1} off, and write on both sides under each policy.',
+          'Isolate {1}, and write on both sides under each policy.',
           '{1} 연결을 끊고, 정책마다 양쪽에서 씁니다.',
         ],
         does: [
@@ -373,7 +374,8 @@ export const TOURS: readonly Tour[] = [
       },
       {
         says: [
-          'Mend the links. What was acknowledged on one side only is everywhere; of what was acknowledged on both the later one stays, or both as siblings.',
+          'Restore the links. A write acknowledged on only one side is now on every replica. Where both ' +
+            'sides acknowledged, the later write wins, or both remain as siblings.',
           '연결을 복구합니다. 한쪽에서만 받은 쓰기는 모든 곳에 있습니다. 양쪽에서 받은 쓰기는 나중 것이 남거나, 동시 값으로 둘 다 남습니다.',
         ],
         does: [
@@ -384,18 +386,18 @@ export const TOURS: readonly Tour[] = [
     ],
   },
   {
-    name: ['Hints: what a dead node misses', '힌트: 죽은 노드가 놓친 것'],
+    name: ['Hinted handoff: writes that a dead node misses', '힌트: 죽은 노드가 놓친 것'],
     steps: [
       {
         says: [
-          'Kill {1}, and write. Two copies are enough, and the others note what it misses: see its card above.',
+          'Kill {1}, and write. Two replicas are enough, and the others store hints for it: see its card above.',
           '{1}을(를) 죽이고 씁니다. 복제본 둘이면 충분하고, 나머지가 놓친 것을 적어 둡니다. 위의 카드를 보세요.',
         ],
         does: [treat('kill', 1), at(0, 'PA/EC', 'SET cart bread', 'ok')],
       },
       {
         says: [
-          'Bring it back, and ask it for its own copy: it was handed what it missed.',
+          'Revive it, and read its local replica: hinted handoff has delivered what it missed.',
           '되살리고 자기 복제본을 묻습니다. 놓친 것을 넘겨받았습니다.',
         ],
         does: [treat('revive', 1), at(1, 'PA/EL', 'GET cart', '"bread"')],
@@ -403,11 +405,11 @@ export const TOURS: readonly Tour[] = [
     ],
   },
   {
-    name: ['Hash trees: when nobody knows what is missing', '해시 트리: 빠진 것을 아무도 모를 때'],
+    name: ['Merkle trees: repair without hints', '해시 트리: 빠진 것을 아무도 모를 때'],
     steps: [
       {
         says: [
-          'Kill {1}, and write at {2}: that node alone notes what {1} misses.',
+          'Kill {1}, and write on {2}: only that node stores hints for {1}.',
           '{1}을(를) 죽이고 {2}에 씁니다. {1}이(가) 놓친 것은 {2}만 적어 둡니다.',
         ],
         does: [
@@ -417,13 +419,13 @@ export const TOURS: readonly Tour[] = [
       },
       {
         says: [
-          'Kill {2}, too, and bring {1} back. Nobody is left to hand it what it missed, so the copies are compared: the drawing below shows how.',
+          'Kill {2} too, and revive {1}. No running node has the hints, so anti-entropy compares the replicas: the drawing below shows how.',
           '{2}도 죽이고 {1}을(를) 되살립니다. 놓친 것을 넘겨줄 노드가 없으므로 복제본끼리 비교합니다. 아래 그림을 보세요.',
         ],
         does: [treat('kill', 2), treat('revive', 1), findMissed],
       },
       {
-        says: ['Bring {2} back.', '{2}을(를) 되살립니다.'],
+        says: ['Revive {2}.', '{2}을(를) 되살립니다.'],
         does: [treat('revive', 2), at(1, 'PA/EL', 'GET item1', '"new"')],
       },
     ],

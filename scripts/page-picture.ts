@@ -42,7 +42,7 @@ try {
   await cluster.kill(2);
   await page
     .locator('[data-node="n3"]')
-    .getByText(/rows wait for it/)
+    .getByText(/\d hints pending/)
     .waitFor();
   await delay(halfMs);
   await page.screenshot({ path: join(import.meta.dirname, '..', 'docs', 'images', 'page.png') });

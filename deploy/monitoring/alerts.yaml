@@ -1,5 +1,5 @@
-# Alert rules for Prometheus: "What to alert on" in docs/operating/monitoring.md says why, and what to do.
-# severity "page" is to wake somebody; "ticket" can wait for the morning.
+# Alert rules for Prometheus: docs/operating/monitoring.md explains each alert and what to do about it.
+# severity "page" needs immediate action; "ticket" can wait for working hours.
 #
 # The labels cluster, namespace and job together identify a Dure cluster, and every aggregation keeps them. Any of them
 # may be missing. Scrape all nodes of one Dure cluster, and nothing else, under one combination of these labels.
@@ -20,36 +20,36 @@ groups:
         for: 30s
         labels: { severity: page }
         annotations:
-          summary: Requests on some keys fail, since too few of their nodes are reached
+          summary: Requests on some keys fail because too few of their replicas are reachable
       # Quorum and storage have alerts of their own; the siblings and hints limits too.
       - alert: DureRefusingRequests
         expr: dure_refusing{reason!~"quorum-lost|storage-.*|siblings-full|hints-full"} == 1
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} refuses requests ({{ $labels.reason }}): dure status says what to do"
+          summary: "{{ $labels.instance }} is rejecting requests ({{ $labels.reason }}): dure status says what to do"
       - alert: DureStorage
         expr: dure_storage_failed == 1 or dure_storage_full == 1
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: The storage of {{ $labels.instance }} failed, or is full and takes no writes
+          summary: The storage of {{ $labels.instance }} failed, or is full and rejects writes
       - alert: DureHintsFilling
         expr: dure_hints_bytes / on (cluster, namespace, job, instance) group_left () dure_hints_bytes_max > 0.8
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} can soon keep no more for {{ $labels.peer }}, which is away"
+          summary: "{{ $labels.instance }} has used over 80 % of its hint storage for {{ $labels.peer }}"
       - alert: DureHintsUnreadable
         expr: dure_hints_unreadable > 0
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: Rows that {{ $labels.instance }} keeps for other nodes fail their checksum
+          summary: Hints that {{ $labels.instance }} stores for other nodes fail their checksum
       - alert: DureTwoNodesDown
         expr: count by (cluster, namespace, job) (max by (cluster, namespace, job, peer) (dure_peer_status{status="down"}) == 1) >= 2
         labels: { severity: page }
         annotations:
-          summary: "{{ $value }} nodes are down: the next one may cost a quorum"
+          summary: "{{ $value }} nodes are down: one more failure may lose quorum"
   - name: dure-ticket
     rules:
       - alert: DureMetricsAbsent
@@ -78,13 +78,13 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} runs but takes no requests: GET /health/ready says why"
+          summary: "{{ $labels.instance }} is running but not accepting requests: GET /health/ready says why"
       - alert: DureNodeDown
         expr: max by (cluster, namespace, job, peer) (dure_peer_status{status="down"}) == 1
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.peer }} is down: its keys have one copy less, and hints pile up"
+          summary: "{{ $labels.peer }} is down: its keys have one replica fewer, and hints are accumulating"
       - alert: DureLag
         expr: >-
           max by (cluster, namespace, job, peer) (dure_replication_lag_seconds) > 60
@@ -92,70 +92,70 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.peer }} is alive and does not catch up: look at its disk and network"
+          summary: "{{ $labels.peer }} is up but its replication lag is over 60 s: check its disk and network"
       - alert: DureChangeWaits
         expr: max by (cluster, namespace, job) (dure_change_waits_for) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: A change of the members waits for one that is away
+          summary: A membership change is blocked by an unavailable member
       - alert: DureNotWhole
         expr: dure_whole == 0
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} lost data and is not rebuilt: are its peers there?"
+          summary: "{{ $labels.instance }} lost data and has not finished rebuilding: check that its peers are up"
       - alert: DureUnsafeLocks
         expr: increase(dure_unsafe_locks_total[15m]) > 0
         labels: { severity: ticket }
         annotations:
-          summary: Locks are taken on keys whose policy is not strict; dure status says what to do
+          summary: Locks are taken on keys whose policy is not linearizable; dure status says what to do
       - alert: DureSiblingsRefused
         expr: increase(dure_siblings_refused_total[15m]) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "Keys with siblings are full and refuse writes: a client does not hand back the context"
+          summary: "Writes are rejected at the sibling limit: a client does not pass back the context of its read"
       - alert: DureHorizonHeld
         expr: dure_horizon_partitions_held > 0
         labels: { severity: ticket }
         annotations:
-          summary: Deleted keys are not collected; GET /status names the member who holds it up
+          summary: Tombstone garbage collection is stalled; GET /status names the member that blocks it
       - alert: DureClocks
         expr: max by (cluster, namespace, job, peer) (abs(dure_peer_clock_offset_seconds)) > 0.1
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "The clock of {{ $labels.peer }} differs: at limits.clockOffsetMaxMs writes are refused"
+          summary: "The clock of {{ $labels.peer }} is skewed: at limits.clockOffsetMaxMs writes are rejected"
       - alert: DureRowsDamaged
         expr: increase(dure_rows_damaged_total[15m]) > 0
         labels: { severity: ticket }
         annotations:
-          summary: The disk of {{ $labels.instance }} gives back other bytes than were written
+          summary: Rows on the disk of {{ $labels.instance }} fail their checksum
       - alert: DureTypeConflicts
         expr: increase(dure_type_conflicts_total[15m]) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "Keys were written as two types at once, and one of them goes: the log of {{ $labels.instance }} says how they begin"
+          summary: "Keys were written concurrently as two types, and one value is discarded: the log of {{ $labels.instance }} has their prefix"
       - alert: DurePoliciesDiffer
         expr: stddev by (cluster, namespace, job) (dure_policy_fingerprint) > 0
         for: 1m
         labels: { severity: ticket }
         annotations:
-          summary: "The nodes go by different policies: dure policy list shows them"
+          summary: "The nodes use different policies: dure policy list shows them"
       - alert: DureStorageStalls
         expr: increase(dure_storage_stalls_total[10m]) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: Writes at {{ $labels.instance }} wait for the disk, which cannot keep up
+          summary: Writes on {{ $labels.instance }} are stalling because the disk cannot keep up
       - alert: DureCertificateExpires
         expr: dure_certificate_warning_timestamp_seconds < time() or dure_peer_certificate_warning_timestamp_seconds < time()
         labels: { severity: ticket }
         annotations:
-          summary: "A certificate of {{ $labels.instance }}, or its authority, expires soon or has expired: dure status names it"
+          summary: "A certificate of {{ $labels.instance }}, or its CA, expires soon or has expired: dure status names it"
       - alert: DureNotWell
         expr: max by (cluster, namespace, job) (dure_verdict) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: The cluster is not well; dure status says why, and what to do
+          summary: The cluster is degraded or critical; dure status says why, and what to do

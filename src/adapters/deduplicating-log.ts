@@ -21,7 +21,7 @@ const causesMax = 256;
 const causeOfEvent: ReadonlyMap<string, string> = new Map([
   ['storage-failed', 'storage'],
   ['storage-failed-exit', 'storage'],
-  ['storage-set-aside', 'storage'],
+  ['storage-quarantined', 'storage'],
   ['storage-loss-found', 'storage'],
   ['disk-lost-rows', 'storage'],
 ]);

@@ -26,10 +26,13 @@ export interface PinoLogOptions {
 }
 
 export class PinoLog implements Log {
+  /** True if lines are formatted for a terminal, false for JSON. */
+  readonly isPretty: boolean;
   readonly #logger: Logger;
   readonly #stream: DestinationStream;
 
-  private constructor(logger: Logger, stream: DestinationStream) {
+  private constructor(logger: Logger, stream: DestinationStream, isPretty: boolean) {
+    this.isPretty = isPretty;
     this.#logger = logger;
     this.#stream = stream;
   }
@@ -53,7 +56,7 @@ export class PinoLog implements Log {
       },
       stream,
     );
-    return new PinoLog(logger, file);
+    return new PinoLog(logger, file, pretty);
   }
 
   write(level: LogLevel, event: string, fields: LogFields = {}): void {

@@ -97,7 +97,7 @@ export class Controller {
     if (epoch === undefined || nodes.length === 0) {
       this.#forget();
       const why = obstacle === '' ? '' : `: ${obstacle}`;
-      return hold('unknown', `no node tells the topology${why}`, obstacle);
+      return hold('unknown', `no node reports the topology${why}`, obstacle);
     }
     this.#noticeChange(now, epoch, underWay);
     if (underWay !== '') return hold('under-way', `${underWay}${progress}`, underWay);
@@ -152,7 +152,7 @@ export class Controller {
     if (now - this.#coolFrom >= coolDownMs) return undefined;
     return hold(
       'cooling-down',
-      `the last change was ${durationWords(now - this.#coolFrom)} ago: the next one is decided ${durationWords(coolDownMs)} after it`,
+      `the last change was ${durationWords(now - this.#coolFrom)} ago: the cooldown is ${durationWords(coolDownMs)}`,
     );
   }
 
@@ -163,13 +163,13 @@ export class Controller {
       return {
         action: 'grow',
         code: 'below-floor',
-        reason: `${plural(count, 'node')}, and the floor is ${nodesMin}`,
+        reason: `${plural(count, 'node')}, and the minimum is ${nodesMin}`,
       };
     }
     const worst = worstOf(measures);
     if (worst !== undefined) return this.#tooFew(now, count, worst, nodesMax);
     if (measures.some(({ ratio }) => Number.isNaN(ratio))) {
-      return hold('unknown', `too few nodes tell their load: ${toldWords(measures, count)}`);
+      return hold('unknown', `too few nodes report their load: ${toldWords(measures, count)}`);
     }
     return this.#tooMany(now, observation, measures);
   }
@@ -177,9 +177,8 @@ export class Controller {
   #tooFew(now: number, count: number, worst: Measure, nodesMax: number): Verdict {
     const { name, value, target } = worst;
     const sinceMs = now - this.#aboveSince!;
-    const what = `${valueWords(name, value)} a node on ${plural(count, 'node')}, above the target of ${valueWords(name, target)}`;
-    if (count >= nodesMax)
-      return hold('at-ceiling', `${what}, but ${nodesMax} nodes are the most allowed`, name);
+    const what = `${valueWords(name, value)} per node on ${plural(count, 'node')}, above the target of ${valueWords(name, target)}`;
+    if (count >= nodesMax) return hold('at-ceiling', `${what}, but the maximum is ${nodesMax} nodes`, name);
     const { growAfterMs } = this.settings;
     if (sinceMs < growAfterMs) {
       return hold(
@@ -200,28 +199,28 @@ export class Controller {
       const why =
         count === 1
           ? 'the only node is within its targets'
-          : `not every node tells its load: ${toldWords(measures, count)}`;
+          : `not every node reports its load: ${toldWords(measures, count)}`;
       return count === 1 ? hold('in-band', why) : hold('samples-missing', why);
     }
     if (this.#belowSince === undefined)
       return hold('in-band', `within the targets: ${figuresWords(measures)}`);
     const { name, value, target, ratioOneLess } = fullest;
     const share = Math.floor(ratioOneLess * 100);
-    const what = `${valueWords(name, value)} a node on ${plural(count, 'node')}; with one less at most ${share} % of a target (${name}: ${valueWords(name, target)}), below ${Math.round(shrinkBelow * 100)} %`;
+    const what = `${valueWords(name, value)} per node on ${plural(count, 'node')}; with one node fewer at most ${share} % of a target (${name}: ${valueWords(name, target)}), below ${Math.round(shrinkBelow * 100)} %`;
     const floor = Math.max(nodesMin, replicas);
     if (count <= floor) {
-      const why = replicas > nodesMin ? `${replicas} copies of each row need as many` : 'they are the floor';
+      const why = replicas > nodesMin ? `${replicas} replicas need as many nodes` : 'that is the minimum';
       return hold('at-floor', `${plural(count, 'node')}, and ${why}`);
     }
     const sinceMs = now - this.#belowSince;
     if (sinceMs < shrinkAfterMs) {
       return hold(
         'below',
-        `${what} for ${durationWords(sinceMs)}: a node is given away after ${durationWords(shrinkAfterMs)}`,
+        `${what} for ${durationWords(sinceMs)}: a node is decommissioned after ${durationWords(shrinkAfterMs)}`,
       );
     }
     const node = leaverOf(observation);
-    if (node === undefined) return hold('none-removable', `${what}, but none of them can be taken away`);
+    if (node === undefined) return hold('none-removable', `${what}, but none of them can be removed`);
     return { action: 'shrink', code: 'load', node, reason: `${what} for ${durationWords(sinceMs)}` };
   }
 }

@@ -147,7 +147,7 @@ export function fullestOneLess(measures: readonly Measure[]): Measure | undefine
 
 /** A value of a measure for people: `1,204 operations/s`, `0.73 cores`. */
 export function valueWords(name: MeasureName, value: number): string {
-  if (Number.isNaN(value)) return 'nobody knows';
+  if (Number.isNaN(value)) return 'unknown';
   if (name === 'operations') return `${countWords(value)} operations/s`;
   if (name === 'cpu') return `${value.toFixed(2)} cores`;
   if (name === 'p99') return `p99 ${value < 10 ? value.toFixed(1) : countWords(value)} ms`;

@@ -42,7 +42,7 @@ export function settingsProblems(settings: AutoscaleSettings): readonly string[]
   const { nodesMin, nodesMax, shrinkBelow } = settings;
   const problems: string[] = [];
   if (nodesMin > nodesMax) {
-    problems.push(`nodesMin is ${nodesMin} and nodesMax ${nodesMax}: the floor is above the ceiling`);
+    problems.push(`nodesMin is ${nodesMin} and nodesMax ${nodesMax}: the minimum is above the maximum`);
   }
   const targets = [
     settings.operationsTarget,
@@ -54,6 +54,6 @@ export function settingsProblems(settings: AutoscaleSettings): readonly string[]
     problems.push('there is no target: set one of operationsTarget, cpuTarget, p99TargetMs, diskTargetBytes');
   }
   // At 1 a node that was given away would be asked for again at once.
-  if (!(shrinkBelow > 0 && shrinkBelow < 1)) problems.push('shrinkBelow must lie between 0 and 1');
+  if (!(shrinkBelow > 0 && shrinkBelow < 1)) problems.push('shrinkBelow must be between 0 and 1');
   return problems;
 }

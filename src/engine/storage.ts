@@ -81,7 +81,7 @@ const turnCost = 200;
 
 export class EngineStorage implements Storage {
   /** The library that did this before gave the name by which configurations and INFO know it. */
-  readonly engine = 'classic-level';
+  readonly engine = 'disk';
   readonly durable = true;
   onReopened: (() => void) | undefined = undefined;
   readonly #later: (run: () => void) => void;
@@ -289,9 +289,9 @@ export class EngineStorage implements Storage {
     if (isFull === this.#isFullTold) return;
     this.#isFullTold = isFull;
     const meaning =
-      'the disk is full: writes are refused and reads go on; free some space, and writes resume by themselves';
+      'the disk is full: writes are rejected and reads continue; free some space, and writes resume automatically';
     if (isFull) this.#events.write('alarm', 'storage-full', { meaning });
-    else this.#events.write('info', 'storage-space-back');
+    else this.#events.write('info', 'storage-space-recovered');
   }
 
   figures(): StorageFigures {

@@ -58,15 +58,15 @@ interface Use {
   readonly renewal: string;
 }
 
-const byHand = 'put a new certificate and key in the place of the files; no restart is needed';
+const byHand = 'replace the certificate and key files; no restart is needed';
 const ofClients: Use = {
   whom: 'clients',
-  meaning: 'clients that check it cannot connect by TLS then',
+  meaning: 'after expiry, clients that verify it cannot connect over TLS',
   renewal: byHand,
 };
 const ofPeers: Use = {
   whom: 'other nodes',
-  meaning: 'this node and the others cannot connect to each other then',
+  meaning: 'after expiry, this node and its peers cannot connect to each other',
   renewal: byHand,
 };
 
@@ -85,7 +85,7 @@ export function withCertificates(
   const found: StatusReason[] = [];
   if (certificates !== undefined) found.push(...reasonsOf(node, certificates, ofClients));
   if (peers !== undefined) {
-    const renewal = `a member that holds the key of the authority renews it: see that one runs, or restart ${node} with a new token`;
+    const renewal = `a member that holds the CA key renews it: make sure that one is running, or restart ${node} with a new token`;
     found.push(...reasonsOf(node, peers.certificates, peers.isOwn ? { ...ofPeers, renewal } : ofPeers));
     for (const [peer, fault] of peers.unproven) {
       found.push({
@@ -93,8 +93,8 @@ export function withCertificates(
         severity: 'degraded',
         subject: peer,
         what: `to ${node}, ${peer} ${fault}`,
-        meaning: 'it is taken because "insecure" is set here, and would be refused without that',
-        action: `give ${peer} a certificate, then take "insecure" away`,
+        meaning: 'it is accepted only because "insecure" is set on this node',
+        action: `give ${peer} a certificate, then remove "insecure"`,
       });
     }
   }
@@ -115,17 +115,17 @@ function expiryReason(node: string, validity: ValidityView, { whom, meaning, ren
   const name = {
     leaf: `the certificate for ${whom}`,
     intermediate: `the intermediate certificate "${subject}" for ${whom}, in ${file},`,
-    authority: `the authority "${subject}" for ${whom}, in ${file},`,
+    authority: `the CA certificate "${subject}" for ${whom}, in ${file},`,
   };
   const replace =
-    'replace the authority on all nodes, and the certificates that it issued; no restart is needed';
+    'replace the CA certificate on all nodes, and the certificates that it issued; no restart is needed';
   const action = { leaf: renewal, intermediate: byHand, authority: replace };
   return {
     code: 'certificate-expires',
     severity: leftMs <= 0 && isEssential ? 'critical' : 'degraded',
     subject: node,
     what: `${name[role]} ${expiryWords(leftMs)}`,
-    meaning: role === 'authority' ? 'certificates that it issued are refused from then on' : meaning,
+    meaning: role === 'authority' ? 'after expiry, certificates that it issued are rejected' : meaning,
     action: isEssential ? action[role] : `${replace}. If it is no longer used, remove it from the file`,
   };
 }
@@ -146,7 +146,7 @@ function reasonsOf(subject: string, view: CertificateView, use: Use): StatusReas
       severity: 'degraded',
       subject,
       what: `a new certificate for ${whom} cannot be used: ${problem}`,
-      meaning: 'the one of before is shown until it expires',
+      meaning: 'the previous certificate stays in use until it expires',
       action: 'correct the files; no restart is needed',
     });
   }

@@ -19,7 +19,7 @@ export function withClientLimits(status: NodeStatus, times: RefusalTimes): NodeS
       code: 'connections-full',
       severity: 'critical',
       subject,
-      what: `${subject} refuses connections: it has as many clients as limits.clientsMax allows`,
+      what: `${subject} is rejecting connections: it has reached limits.clientsMax`,
       meaning: 'connected clients are served; new ones get "max number of clients reached"',
       action: 'look for a client that leaks connections (CLIENT LIST), or raise limits.clientsMax',
     });
@@ -29,8 +29,8 @@ export function withClientLimits(status: NodeStatus, times: RefusalTimes): NodeS
       code: 'client-buffers-full',
       severity: 'critical',
       subject,
-      what: `${subject} refuses commands: the buffers of its clients are full`,
-      meaning: 'refused commands get TRYAGAIN and change nothing',
+      what: `${subject} is rejecting commands: its client buffers are full`,
+      meaning: 'rejected commands get TRYAGAIN and change nothing',
       action:
         'look for clients that do not read their replies (CLIENT LIST), or raise limits.bufferedBytesMax',
     });

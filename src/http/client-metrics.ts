@@ -7,17 +7,17 @@ export type Read<T> = readonly [name: string, help: string, read: (from: T) => n
 
 export const PUBSUB_COUNTERS: readonly Read<PubSubFigures>[] = [
   ['dure_pubsub_published_total', 'Messages published at this node', (p) => p.published],
-  ['dure_pubsub_forwarded_total', 'Messages sent to other nodes that have subscribers', (p) => p.forwarded],
+  [
+    'dure_pubsub_forwarded_total',
+    'Messages forwarded to other nodes that have subscribers',
+    (p) => p.forwarded,
+  ],
   [
     'dure_pubsub_delivered_total',
-    'Messages handed to clients of this node, one a subscription',
+    'Messages delivered to clients of this node, counted per subscription',
     (p) => p.delivered,
   ],
-  [
-    'dure_pubsub_dropped_total',
-    'Messages dropped because too many waited to be handed over',
-    (p) => p.dropped,
-  ],
+  ['dure_pubsub_dropped_total', 'Messages dropped because the delivery queue was full', (p) => p.dropped],
 ];
 
 export const PUBSUB_GAUGES: readonly Read<PubSubFigures>[] = [
@@ -33,7 +33,7 @@ export const PUBSUB_GAUGES: readonly Read<PubSubFigures>[] = [
 export const TRACKING_COUNTERS: readonly Read<TrackingFigures>[] = [
   [
     'dure_tracking_invalidations_total',
-    'Invalidations that clients of this node were told, one a client',
+    'Invalidation messages sent to clients of this node, counted per client',
     (t) => t.invalidations,
   ],
 ];
@@ -41,10 +41,14 @@ export const TRACKING_COUNTERS: readonly Read<TrackingFigures>[] = [
 export const TRACKING_GAUGES: readonly Read<TrackingFigures>[] = [
   [
     'dure_tracking_clients',
-    'Clients of this node that are told when what they keep is old',
+    'Clients of this node with client-side caching (CLIENT TRACKING) enabled',
     (t) => t.clients,
   ],
-  ['dure_tracking_keys', 'Keys that clients of this node may keep', (t) => t.keys],
-  ['dure_tracking_items', 'Keys that clients of this node may keep, one a client', (t) => t.items],
-  ['dure_tracking_prefixes', 'Prefixes of keys that clients of this node are told of', (t) => t.prefixes],
+  ['dure_tracking_keys', 'Keys tracked for client-side caching on this node', (t) => t.keys],
+  [
+    'dure_tracking_items',
+    'Keys tracked for client-side caching on this node, counted per client',
+    (t) => t.items,
+  ],
+  ['dure_tracking_prefixes', 'Key prefixes tracked in broadcast mode on this node', (t) => t.prefixes],
 ];

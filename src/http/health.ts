@@ -43,7 +43,7 @@ export function readinessOf(node: NodeApi, fault: string | undefined, { reasons 
     if (code === 'quorum-lost' || !REFUSAL_CODES.includes(code)) continue;
     // Health needs no login, and the text of this reason names keys.
     problems.push(
-      code === 'siblings-full' ? 'writes are refused for keys that have too many siblings' : what,
+      code === 'siblings-full' ? 'writes are rejected for keys that have too many siblings' : what,
     );
   }
   const refusesWrites = reasons.some(({ code }) => notReadyCodes.includes(code));

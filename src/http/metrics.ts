@@ -75,99 +75,107 @@ export interface MetricsSources {
 
 const nodeCounters: readonly Read<NodeFigures>[] = [
   ['dure_reads_total', 'Reads this node coordinated', (f) => f.reads],
-  [
-    'dure_reads_shared_total',
-    'Reads that were answered by another equal read under way',
-    (f) => f.readsShared,
-  ],
+  ['dure_reads_shared_total', 'Reads coalesced with an identical in-flight read', (f) => f.readsShared],
   ['dure_writes_total', 'Writes this node coordinated', (f) => f.writes],
   ['dure_updates_total', 'Read-modify-writes this node coordinated', (f) => f.updates],
-  ['dure_forwards_total', 'Requests sent on to a replica', (f) => f.forwards],
-  ['dure_hedges_total', 'Extra requests sent because a replica was slow', (f) => f.hedges],
-  ['dure_repairs_blocking_total', 'Read repairs made before the answer', (f) => f.repairsBlocking],
-  ['dure_repairs_after_total', 'Read repairs made after the answer', (f) => f.repairsAfter],
-  ['dure_failures_quorum_total', 'Requests failed for want of a quorum', (f) => f.failuresQuorum],
-  ['dure_failures_deadline_total', 'Requests failed at their deadline', (f) => f.failuresDeadline],
-  ['dure_failures_overload_total', 'Requests refused because of overload', (f) => f.failuresOverload],
-  ['dure_frames_damaged_total', 'Frames of peers that failed their check', (f) => f.framesDamaged],
-  ['dure_frames_late_total', 'Frames of peers that came twice or behind later ones', (f) => f.framesLate],
-  ['dure_rows_damaged_total', 'Stored rows that failed their check', (f) => f.rowsDamaged],
-  ['dure_rows_refused_clock_total', 'Rows refused for a stamp too far ahead', (f) => f.rowsRefusedClock],
-  ['dure_type_conflicts_total', 'Keys found to be written as two types at once', (f) => f.typeConflicts],
+  ['dure_forwards_total', 'Requests forwarded to a replica', (f) => f.forwards],
+  ['dure_hedges_total', 'Hedged requests sent because a replica was slow', (f) => f.hedges],
+  ['dure_repairs_blocking_total', 'Blocking read repairs, made before the reply', (f) => f.repairsBlocking],
+  ['dure_repairs_after_total', 'Background read repairs, made after the reply', (f) => f.repairsAfter],
+  [
+    'dure_failures_quorum_total',
+    'Requests that failed because no quorum was reachable',
+    (f) => f.failuresQuorum,
+  ],
+  ['dure_failures_deadline_total', 'Requests that timed out', (f) => f.failuresDeadline],
+  ['dure_failures_overload_total', 'Requests rejected because of overload', (f) => f.failuresOverload],
+  ['dure_frames_damaged_total', 'Peer frames that failed validation', (f) => f.framesDamaged],
+  ['dure_frames_late_total', 'Peer frames that were duplicated or arrived out of order', (f) => f.framesLate],
+  ['dure_rows_damaged_total', 'Stored rows that failed their checksum', (f) => f.rowsDamaged],
+  [
+    'dure_rows_refused_clock_total',
+    'Rows rejected because their timestamp was too far in the future',
+    (f) => f.rowsRefusedClock,
+  ],
+  ['dure_type_conflicts_total', 'Keys that were written concurrently as two types', (f) => f.typeConflicts],
   ['dure_frames_sent_total', 'Frames sent to peers', (f) => f.framesSent],
   ['dure_messages_sent_total', 'Messages sent to peers', (f) => f.messagesSent],
   [
     'dure_repair_rows_dropped_total',
-    'Rows deleted because they were collected elsewhere',
+    'Rows deleted because their tombstones were already collected on other replicas',
     (f) => f.repairRowsDropped,
   ],
-  ['dure_repair_rows_read_total', 'Rows read from storage to compare', (f) => f.repairRowsRead],
+  ['dure_repair_rows_read_total', 'Rows read from storage by anti-entropy', (f) => f.repairRowsRead],
   ['dure_repair_row_bytes_total', 'Bytes of rows exchanged by anti-entropy', (f) => f.repairRowBytes],
-  ['dure_repair_metadata_bytes_total', 'Bytes of comparisons, without rows', (f) => f.repairMetadataBytes],
+  [
+    'dure_repair_metadata_bytes_total',
+    'Bytes of anti-entropy messages, excluding rows',
+    (f) => f.repairMetadataBytes,
+  ],
   [
     'dure_repair_rounds_total',
-    'Rounds of comparisons completed, counted for each peer',
+    'Completed anti-entropy passes over all partitions, counted per peer',
     (f) => f.repairRounds,
   ],
-  ['dure_repair_failures_total', 'Comparisons that broke off', (f) => f.repairFailures],
-  ['dure_repair_seconds_total', 'Time spent on comparisons', (f) => f.repairTimeMs / 1000],
+  ['dure_repair_failures_total', 'Anti-entropy sessions that were aborted', (f) => f.repairFailures],
+  ['dure_repair_seconds_total', 'Time spent on anti-entropy', (f) => f.repairTimeMs / 1000],
   ['dure_storage_evictions_total', 'Rows evicted by a memory engine', (f) => f.storage.evictions],
-  ['dure_storage_commits_total', 'Batches committed', (f) => f.storage.commits],
-  ['dure_storage_syncs_total', 'Batches synced to stable storage', (f) => f.storage.syncs],
-  ['dure_storage_gets_total', 'Rows asked for one by one', (f) => f.storage.files?.gets ?? 0],
+  ['dure_storage_commits_total', 'Write batches committed', (f) => f.storage.commits],
+  ['dure_storage_syncs_total', 'Write batches fsynced', (f) => f.storage.syncs],
+  ['dure_storage_gets_total', 'Point reads from storage', (f) => f.storage.files?.gets ?? 0],
   [
     'dure_storage_gets_from_files_total',
-    'Rows asked for one by one that were not in memory',
+    'Point reads from storage that missed the caches and read a file',
     (f) => f.storage.files?.getsFromFiles ?? 0,
   ],
   [
     'dure_storage_taken_bytes_total',
-    'Keys and values handed to the disk engine',
+    'Bytes of keys and values written to the disk engine',
     (f) => f.storage.files?.bytesTaken ?? 0,
   ],
   [
     'dure_storage_written_bytes_total',
-    'Bytes written to files for them',
+    'Bytes the disk engine wrote to files, including compaction',
     (f) => f.storage.files?.bytesWritten ?? 0,
   ],
   [
     'dure_storage_stalls_total',
-    'How often writes had to wait for work on the files',
+    'Write stalls: times that writes waited for a memtable flush or compaction',
     (f) => f.storage.files?.stalls ?? 0,
   ],
 ];
 
 const nodeGauges: readonly Read<NodeFigures>[] = [
-  ['dure_requests_in_flight', 'Requests this node coordinates now', (f) => f.requestsInFlight],
+  ['dure_requests_in_flight', 'In-flight requests coordinated by this node', (f) => f.requestsInFlight],
   [
     'dure_writes_unsettled',
-    'Writes that are answered and wait for their slowest replicas',
+    'Acknowledged writes that are still waiting for their slowest replicas',
     (f) => f.writesUnsettled,
   ],
   ['dure_storage_memory_bytes', 'Bytes the storage engine holds in memory', (f) => f.storage.bytesMemory],
   ['dure_storage_disk_bytes', 'Bytes the storage engine holds on disk', (f) => f.storage.bytesDisk],
   [
     'dure_storage_live_bytes',
-    'Keys and values on disk that are there still, unpacked',
+    'Uncompressed size of the live keys and values on disk',
     (f) => f.storage.files?.bytesLive ?? 0,
   ],
   [
     'dure_storage_dead_bytes',
-    'Bytes on disk of what was replaced or deleted',
+    'Bytes on disk of overwritten or deleted data',
     (f) => f.storage.files?.bytesDead ?? 0,
   ],
 ];
 
 const moveCounters: readonly Read<MoveFigures>[] = [
+  ['dure_moved_rows_total', 'Rows fetched by this node during rebalancing', (m) => m.rowsTotal],
   [
-    'dure_moved_rows_total',
-    'Rows that were fetched because this node became their owner',
-    (m) => m.rowsTotal,
+    'dure_moved_bytes_total',
+    'Bytes of rows and keys fetched by this node during rebalancing',
+    (m) => m.bytesTotal,
   ],
-  ['dure_moved_bytes_total', 'Bytes of these rows and their keys', (m) => m.bytesTotal],
   [
     'dure_partitions_cleaned_total',
-    'Partitions of others that were dropped here once their owners proved to hold all',
+    'Orphaned partitions dropped from this node after their new replicas were verified',
     (m) => m.partitionsCleaned,
   ],
 ];
@@ -176,24 +184,24 @@ const respCounters: readonly Read<RespServerView>[] = [
   ['dure_resp_commands_total', 'Commands received', (d) => d.statistics.commands],
   [
     'dure_resp_commands_refused_total',
-    'Commands refused for buffered bytes',
+    'Commands rejected because client buffers were full',
     (d) => d.statistics.commandsRefused,
   ],
   ['dure_resp_connections_total', 'Connections received', (d) => d.statistics.connectionsReceived],
   [
     'dure_resp_connections_rejected_total',
-    'Connections over the maximum',
+    'Connections rejected at limits.clientsMax',
     (d) => d.statistics.connectionsRejected,
   ],
   ['dure_resp_connections_cut_total', 'Connections closed by a limit', (d) => d.statistics.connectionsCut],
   [
     'dure_pubsub_subscribers_cut_total',
-    'Subscribers closed because they did not take their messages',
+    'Subscribers disconnected because they did not read their messages',
     (d) => d.statistics.subscribersCut,
   ],
   [
     'dure_resp_protocol_errors_total',
-    'Connections that broke the protocol',
+    'Connections closed for a protocol error',
     (d) => d.statistics.protocolErrors,
   ],
   ['dure_resp_input_bytes_total', 'Bytes received from clients', (d) => d.statistics.inputBytes],
@@ -207,20 +215,20 @@ const respGauges: readonly Read<RespServerView>[] = [
 
 const memberGauges: readonly Read<MemberView>[] = [
   ['dure_peer_live', 'Whether requests are sent to the member', (m) => (m.live ? 1 : 0)],
-  ['dure_peer_silence_seconds', 'Time since something was heard of the member', (m) => m.silenceMs / 1000],
+  ['dure_peer_silence_seconds', 'Time since the last message from the member', (m) => m.silenceMs / 1000],
   ['dure_peer_reply_p95_seconds', "Estimated p95 of the member's reply time", (m) => m.replyP95Ms / 1000],
 ];
 
 /** The names under which dashboards for Node.js look for them. */
 const lagGauges: readonly Read<Lag>[] = [
-  ['nodejs_eventloop_lag_seconds', 'How late timers ran in the mean', (lag) => lag.mean],
-  ['nodejs_eventloop_lag_min_seconds', 'How late timers ran at least', (lag) => lag.min],
-  ['nodejs_eventloop_lag_max_seconds', 'How late timers ran at most', (lag) => lag.max],
-  ['nodejs_eventloop_lag_mean_seconds', 'How late timers ran in the mean', (lag) => lag.mean],
-  ['nodejs_eventloop_lag_stddev_seconds', 'Standard deviation of how late timers ran', (lag) => lag.stddev],
-  ['nodejs_eventloop_lag_p50_seconds', 'How late timers ran: median', (lag) => lag.p50],
-  ['nodejs_eventloop_lag_p90_seconds', 'How late timers ran: 90th percentile', (lag) => lag.p90],
-  ['nodejs_eventloop_lag_p99_seconds', 'How late timers ran: 99th percentile', (lag) => lag.p99],
+  ['nodejs_eventloop_lag_seconds', 'Mean event-loop lag', (lag) => lag.mean],
+  ['nodejs_eventloop_lag_min_seconds', 'Minimum event-loop lag', (lag) => lag.min],
+  ['nodejs_eventloop_lag_max_seconds', 'Maximum event-loop lag', (lag) => lag.max],
+  ['nodejs_eventloop_lag_mean_seconds', 'Mean event-loop lag', (lag) => lag.mean],
+  ['nodejs_eventloop_lag_stddev_seconds', 'Standard deviation of event-loop lag', (lag) => lag.stddev],
+  ['nodejs_eventloop_lag_p50_seconds', 'p50 event-loop lag', (lag) => lag.p50],
+  ['nodejs_eventloop_lag_p90_seconds', 'p90 event-loop lag', (lag) => lag.p90],
+  ['nodejs_eventloop_lag_p99_seconds', 'p99 event-loop lag', (lag) => lag.p99],
 ];
 
 /** Upper bounds of the latency buckets, microseconds. */
@@ -261,7 +269,9 @@ export class Metrics {
     for (const metric of STATUS_METRICS) this.#statusMetric(metric);
     this.registry.registerMetric(new LatencyHistogram(door.statistics.latency));
     this.registry.registerMetric(new SiblingsHistogram(() => this.#status));
-    this.#gauge('dure_ready', 'Whether the node can serve', () => (this.#readiness.ready ? 1 : 0));
+    this.#gauge('dure_ready', 'Whether the node is ready to serve requests', () =>
+      this.#readiness.ready ? 1 : 0,
+    );
     this.#gauge('dure_partitions_without_quorum', 'Partitions without a reachable quorum', () => {
       return this.#readiness.partitionsWithoutQuorum;
     });
@@ -269,7 +279,7 @@ export class Metrics {
     if (peers !== undefined) {
       this.#expiry('dure_peer_certificate_expiry_timestamp_seconds', 'other nodes', peers.certificates);
       this.#warning('dure_peer_certificate_warning_timestamp_seconds', 'other nodes', peers.certificates);
-      const unproven = 'Peers that are taken without a proper certificate';
+      const unproven = 'Peers accepted without a valid certificate';
       this.#gauge('dure_peers_unproven', unproven, () => peers.unproven.size);
     }
     if (certificates !== undefined) {
@@ -281,12 +291,12 @@ export class Metrics {
   }
 
   #expiry(name: string, whom: string, view: CertificateView): void {
-    const help = `When the certificate for ${whom}, an intermediate or an authority expires first, Unix time`;
+    const help = `Earliest expiry of the certificate for ${whom}, its intermediates and its CA, Unix time`;
     this.#gauge(name, help, () => view.now.expiresAt / 1000);
   }
 
   #warning(name: string, whom: string, view: CertificateView): void {
-    const help = `When the status begins to warn of an expiry among the certificates for ${whom}, Unix time`;
+    const help = `When the status starts to warn that a certificate for ${whom} expires, Unix time`;
     this.#gauge(name, help, () => warningTimeOf(view) / 1000);
   }
 
@@ -312,7 +322,7 @@ export class Metrics {
     const eventLoop = this.#eventLoop;
     new Gauge({
       name: 'nodejs_eventloop_utilization',
-      help: 'Share of time the event loop was busy since the last scrape, over a second at least',
+      help: 'Event-loop utilization since the last scrape, over at least one second',
       registers: [this.registry],
       collect() {
         const figures = eventLoop.look();
@@ -322,7 +332,7 @@ export class Metrics {
     });
     new Gauge({
       name: 'nodejs_eventloop_delay_seconds',
-      help: 'How late timers ran since the last scrape, over a second at least',
+      help: 'Event-loop lag since the last scrape, over at least one second',
       labelNames: ['quantile'],
       registers: [this.registry],
       collect() {
@@ -336,7 +346,7 @@ export class Metrics {
     for (const [name, help, read] of lagGauges) {
       new Gauge({
         name,
-        help: `${help} since the last scrape, over a second at least`,
+        help: `${help} since the last scrape, over at least one second`,
         registers: [this.registry],
         collect() {
           const lag = eventLoop.look()?.lag;
@@ -351,7 +361,7 @@ export class Metrics {
     const { node } = this.#sources;
     new Gauge({
       name: 'dure_info',
-      help: 'Which node this is, and the epoch of the topology in force there; always 1',
+      help: 'Identity of this node and its current topology epoch; always 1',
       labelNames: ['node', 'cluster', 'epoch'],
       registers: [this.registry],
       collect() {
@@ -422,9 +432,9 @@ export class Metrics {
 }
 
 const latencyName = 'dure_resp_latency_seconds';
-const latencyHelp = 'Time from the arrival of a command to the writing of its reply';
+const latencyHelp = 'Command latency, from arrival until the reply is written';
 const siblingsName = 'dure_siblings_values';
-const siblingsHelp = 'Values a key of siblings had, at each read and update of one';
+const siblingsHelp = 'Number of siblings of a key, observed at each read and update under a SIBLINGS policy';
 
 type Shown = MetricObjectWithValues<MetricValueWithName<string>>;
 

@@ -75,13 +75,13 @@ const actorBytes = 20;
 
 /** Updates of a family on keys whose policy is not strict. */
 function unsafeCounter(name: string, what: string, family: UpdateFamily): StatusMetric {
-  const help = `${what} on keys whose policy is not strict`;
+  const help = `${what} on keys whose policy is not linearizable`;
   return counter(name, help, (s) => s.unsafeUpdates?.find((each) => each.family === family)?.count);
 }
 
 const peerStatus: StatusMetric = {
   name: 'dure_peer_status',
-  help: 'What is made of the member: 1 for the status it has',
+  help: 'Status of the member as seen by this node: 1 for its current status',
   kind: 'gauge',
   labels: ['peer', 'status'],
   samples: (status) =>
@@ -92,7 +92,7 @@ const peerStatus: StatusMetric = {
 
 const refusing: StatusMetric = {
   name: 'dure_refusing',
-  help: 'Whether the node refuses requests for the reason; GET /status says what to do',
+  help: 'Whether the node rejects requests for this reason; GET /status says what to do',
   kind: 'gauge',
   labels: ['reason'],
   samples: ({ reasons }) =>
@@ -101,7 +101,7 @@ const refusing: StatusMetric = {
 
 const repairReplicas: StatusMetric = {
   name: 'dure_repair_replicas',
-  help: 'Replicas of partitions, as they were when last compared',
+  help: 'Partition replicas, by the result of their last anti-entropy comparison',
   kind: 'gauge',
   labels: ['state'],
   samples: ({ repair }) =>
@@ -111,112 +111,128 @@ const repairReplicas: StatusMetric = {
 };
 
 export const STATUS_METRICS: readonly StatusMetric[] = [
-  gauge('dure_verdict', 'How the node judges the state of things: 0 well, 1 degraded, 2 critical', (s) =>
+  gauge('dure_verdict', 'Health as seen by this node: 0 well, 1 degraded, 2 critical', (s) =>
     verdicts.indexOf(s.verdict),
   ),
   refusing,
   gauge(
     'dure_partitions_on_stand_ins',
-    'Partitions served only because other nodes stand in for their replicas',
+    'Partitions that reach a quorum only with fallback nodes',
     (s) => s.partitions.onStandIns,
   ),
   gauge(
     'dure_partitions_on_rebuilding',
-    'Partitions whose reads fail until a member that is being rebuilt has got them back',
+    'Partitions whose reads fail until a member has rebuilt them',
     (s) => s.partitions.onRebuilding,
   ),
   gauge(
     'dure_partitions_strays',
-    'Partitions that belong to other members now and of which rows are still here',
+    'Partitions that moved to other members and still have orphaned rows on this node',
     (s) => s.partitions.strays,
   ),
-  gauge(
-    'dure_change_seconds',
-    'For how long a change of the members is under way; 0 while there is none',
-    (s) => (s.change === undefined ? 0 : s.change.sinceMs / 1000),
+  gauge('dure_change_seconds', 'Duration of the membership change in progress; 0 if there is none', (s) =>
+    s.change === undefined ? 0 : s.change.sinceMs / 1000,
   ),
   gauge(
     'dure_change_waits_for',
-    'Members that a change waits for and that this node does not reach',
+    'Unreachable members that block the membership change',
     (s) => s.change?.waitsFor.length ?? 0,
   ),
-  gauge('dure_change_partitions', 'Partitions that this node is to fetch for the change under way', (s) =>
-    s.change === undefined ? 0 : s.change.partitions,
+  gauge(
+    'dure_change_partitions',
+    'Partitions that this node must fetch for the membership change in progress',
+    (s) => (s.change === undefined ? 0 : s.change.partitions),
   ),
-  gauge('dure_change_partitions_done', 'Of these, those that are here', (s) =>
-    s.change === undefined ? 0 : s.change.partitionsDone,
+  gauge(
+    'dure_change_partitions_done',
+    'Partitions that this node has fetched for the membership change in progress',
+    (s) => (s.change === undefined ? 0 : s.change.partitionsDone),
   ),
-  gauge('dure_settled', 'Whether nothing is outstanding at this node', (s) => flag(s.settled)),
+  gauge(
+    'dure_settled',
+    'Whether this node has no outstanding work: no hints, repair, rebuild, rebalancing or unreachable member',
+    (s) => flag(s.settled),
+  ),
   peerGauge(
     'dure_replication_lag_seconds',
-    'Age of the oldest write that the member is known to lack',
+    'Replication lag: age of the oldest write that the member is known to be missing',
     (m) => m.lagMs / 1000,
   ),
   peerGauge(
     'dure_peer_rebuilding_seconds',
-    'For how long the member has been rebuilt after it lost data; 0 while it is whole',
+    'How long the member has been rebuilding after data loss; 0 if it is not rebuilding',
     (m) => m.rebuildingMs / 1000,
   ),
-  peerGauge('dure_peer_phi', 'How unusual the silence of the member is (phi-accrual)', (m) => m.phi),
+  peerGauge('dure_peer_phi', 'Suspicion level of the member (phi accrual failure detector)', (m) => m.phi),
   peerStatus,
   unsafeCounter('dure_unsafe_locks_total', 'SET NX', 'lock'),
-  unsafeCounter('dure_unsafe_counters_total', 'INCR and its kind', 'counter'),
+  unsafeCounter('dure_unsafe_counters_total', 'INCR and similar updates', 'counter'),
   unsafeCounter('dure_unsafe_watches_total', 'Transactions after WATCH', 'watch'),
-  peerGauge('dure_peer_clock_offset_seconds', "The member's clock less this node's", (m) =>
+  peerGauge('dure_peer_clock_offset_seconds', "Clock offset: the member's clock minus this node's", (m) =>
     m.clockOffsetMs === null ? null : m.clockOffsetMs / 1000,
   ),
-  peerGauge('dure_hints', 'Rows kept here for the member', (m, s) => ofHints(m, s, ({ count }) => count)),
-  peerGauge('dure_hints_bytes', 'Bytes of the rows kept here for the member', (m, s) =>
+  peerGauge('dure_hints', 'Hints stored on this node for the member', (m, s) =>
+    ofHints(m, s, ({ count }) => count),
+  ),
+  peerGauge('dure_hints_bytes', 'Size of the hints stored on this node for the member', (m, s) =>
     ofHints(m, s, ({ bytes }) => bytes),
   ),
-  peerGauge('dure_hints_oldest_seconds', 'Age of the oldest row kept here for the member', (m, s) =>
-    ofHints(m, s, ({ oldestAgeMs }) => oldestAgeMs / 1000),
+  peerGauge(
+    'dure_hints_oldest_seconds',
+    'Age of the oldest hint stored on this node for the member',
+    (m, s) => ofHints(m, s, ({ oldestAgeMs }) => oldestAgeMs / 1000),
   ),
   gauge(
     'dure_hints_unreadable',
-    'Rows kept here for others that fail their checksum',
+    'Hints stored on this node that fail their checksum',
     (s) => s.hints?.unreadable,
   ),
-  gauge('dure_hints_bytes_max', 'Bound on the bytes kept for one member', (s) => s.hints?.bytesMax),
-  counter(
-    'dure_hints_delivered_total',
-    'Rows handed over to members that came back',
-    (s) => s.hints?.delivered,
+  gauge(
+    'dure_hints_bytes_max',
+    'Limit on the size of the hints stored for one member',
+    (s) => s.hints?.bytesMax,
   ),
+  counter('dure_hints_delivered_total', 'Hints delivered by hinted handoff', (s) => s.hints?.delivered),
   repairReplicas,
-  gauge('dure_repair_round_age_seconds', 'Time since all partitions were compared', (s) =>
+  gauge('dure_repair_round_age_seconds', 'Time since anti-entropy last compared all partitions', (s) =>
     s.repair?.roundAgeMs === undefined || s.repair.roundAgeMs === null ? null : s.repair.roundAgeMs / 1000,
   ),
-  gauge('dure_repair_time_share', 'Share of the time that comparing took lately', (s) => s.repair?.timeShare),
+  gauge(
+    'dure_repair_time_share',
+    'Recent fraction of time spent on anti-entropy',
+    (s) => s.repair?.timeShare,
+  ),
   counter('dure_repair_rows_sent_total', 'Rows sent by anti-entropy', (s) => s.repair?.rowsSent),
-  counter('dure_repair_rows_taken_total', 'Rows taken by anti-entropy', (s) => s.repair?.rowsTaken),
-  gauge('dure_horizon_age_seconds', 'Age of the oldest tombstone horizon this node leads', (s) =>
-    s.horizon === undefined ? undefined : s.horizon.ageMs / 1000,
+  counter('dure_repair_rows_taken_total', 'Rows received by anti-entropy', (s) => s.repair?.rowsTaken),
+  gauge(
+    'dure_horizon_age_seconds',
+    'Age of the oldest tombstone horizon that this node is responsible for advancing',
+    (s) => (s.horizon === undefined ? undefined : s.horizon.ageMs / 1000),
   ),
   gauge(
     'dure_horizon_partitions_held',
-    'Partitions whose tombstones wait for too long',
+    'Partitions whose tombstone garbage collection is stalled',
     (s) => s.horizon?.held,
   ),
   counter(
     'dure_siblings_reads_total',
-    'Reads and updates that met a key with more than one value',
+    'Reads and updates that found a key with siblings',
     (s) => s.siblings?.reads,
   ),
-  counter('dure_siblings_writes_total', 'Writes under policy siblings', (s) => s.siblings?.writes),
+  counter('dure_siblings_writes_total', 'Writes under a SIBLINGS policy', (s) => s.siblings?.writes),
   counter(
     'dure_siblings_refused_total',
-    'Writes refused because their key has too many siblings',
+    'Writes rejected because their key has too many siblings',
     (s) => s.siblings?.refused,
   ),
   gauge(
     'dure_siblings_values_most',
-    'The most values a key had, of those met in the last minutes',
+    'Largest number of siblings of a key seen in the last few minutes',
     (s) => s.siblings?.valuesMost,
   ),
   gauge(
     'dure_siblings_values_max',
-    'Bound on the values of a key (limits.siblingsMax)',
+    'Limit on the siblings of a key (limits.siblingsMax)',
     (s) => s.siblings?.valuesMax,
   ),
   gauge(
@@ -231,22 +247,32 @@ export const STATUS_METRICS: readonly StatusMetric[] = [
   ),
   gauge(
     'dure_policy_rules',
-    'Policies of key prefixes that were set at run time, as known here',
+    'Prefix policies set at run time, as known to this node',
     (s) => s.policies?.atRunTime,
   ),
   gauge(
     'dure_policy_changed_timestamp_seconds',
-    'When the newest change of a policy that is known here was made; 0 for none. Differs between nodes while one is behind',
+    'Time of the newest policy change known to this node; 0 for none. Differs between nodes while one is behind',
     (s) => (s.policies === undefined ? undefined : s.policies.changedAt / 1000),
   ),
-  gauge('dure_policy_fingerprint', 'A number that is the same at nodes that go by the same policies', (s) =>
-    s.policies === undefined ? undefined : Number.parseInt(s.policies.inForce.slice(0, 8), 16),
+  gauge(
+    'dure_policy_fingerprint',
+    'Fingerprint of the policies in effect; equal on nodes that use the same policies',
+    (s) => (s.policies === undefined ? undefined : Number.parseInt(s.policies.inForce.slice(0, 8), 16)),
   ),
-  gauge('dure_whole', 'Whether the node vouches for all it holds', (s) => flag(s.past?.whole)),
+  gauge(
+    'dure_whole',
+    'Whether the node is authoritative for all its partitions; 0 while it checks its disk or rebuilds',
+    (s) => flag(s.past?.whole),
+  ),
   gauge('dure_partitions_held', 'Partitions the node holds a replica of', (s) => s.past?.partitions),
-  gauge('dure_partitions_vouched', 'Partitions the node vouches for', (s) => s.past?.vouched),
-  gauge('dure_disk_generation', 'How often the node lost its disk', (s) => s.past?.generation),
-  gauge('dure_storage_full', 'Whether storage refuses writes for want of space', (s) =>
+  gauge(
+    'dure_partitions_vouched',
+    'Partitions for which the node is authoritative (rebuilt, or never lost)',
+    (s) => s.past?.vouched,
+  ),
+  gauge('dure_disk_generation', 'Number of times the node lost its disk', (s) => s.past?.generation),
+  gauge('dure_storage_full', 'Whether storage rejects writes because it is full', (s) =>
     flag(s.storage.state === 'full'),
   ),
   gauge('dure_storage_failed', 'Whether storage failed', (s) => flag(s.storage.state === 'failed')),

@@ -64,7 +64,7 @@ function strays(command: Command): Problem[] {
       const name = word.split('=')[0]!;
       problems.push({ where: name, message: `unknown flag${suggestion(name, known)}` });
     } else if (!afterFlag) {
-      problems.push({ where: word, message: 'unexpected word on the command line' });
+      problems.push({ where: word, message: 'unexpected argument on the command line' });
     }
     afterFlag = word.startsWith('-');
   }
@@ -75,7 +75,7 @@ function startCommand(): Command {
   const command = new Command('start').description('run one node in this process').addOption(configOption());
   command.option(
     '--accept-storage-loss',
-    'go on although storage lost data it had promised to keep (once, after reading the message)',
+    'start even though storage lost acknowledged data (use once, after reading the error message)',
   );
   addSettings(command, nodeSettings);
   return command.action(async (options: { config?: string; acceptStorageLoss?: boolean }) => {
@@ -91,20 +91,20 @@ function startCommand(): Command {
 
 function devCommand(): Command {
   const command = new Command('dev')
-    .description('run a whole cluster on this machine, one process a node')
+    .description('run a cluster on this machine, one process per node')
     .option(
       '--nodes <count>',
-      `number of nodes (default: as many as there were, else ${DEV_NODES_DEFAULT}); others join or leave`,
+      `number of nodes (default: as in the last run, otherwise ${DEV_NODES_DEFAULT}); nodes join or leave to match`,
     )
     .option(
       '--port <port>',
-      `Redis port of the first node; peers from +1000, HTTP from +2000 (default: as it was, else ${DEV_PORT_DEFAULT})`,
+      `Redis port of the first node; peer ports from +1000, HTTP from +2000 (default: as in the last run, otherwise ${DEV_PORT_DEFAULT})`,
     )
-    .option('--data-dir <directory>', 'where the nodes keep their data', '.dure')
-    .option('--engine <name>', 'the same as --storage-engine')
-    .option('--durability <word>', 'the same as --storage-durability')
-    .option('--autoscale', 'let the number of nodes follow the load')
-    .option('--autoscale-dry-run', 'only say what --autoscale would do');
+    .option('--data-dir <directory>', "parent of the nodes' data directories", '.dure')
+    .option('--engine <name>', 'alias of --storage-engine')
+    .option('--durability <word>', 'alias of --storage-durability')
+    .option('--autoscale', 'scale the number of nodes with the load')
+    .option('--autoscale-dry-run', 'only print what --autoscale would do');
   addAutoscaleSettings(command);
   addSettings(command, devSettings);
   command.addCommand(devRestartCommand(command));
@@ -128,8 +128,8 @@ function devCommand(): Command {
 
 function devRestartCommand(dev: Command): Command {
   return new Command('restart')
-    .description('start a node again that has ended, or still runs, in the "dure dev" that runs')
-    .argument('<id>', 'of the node, such as n2')
+    .description('restart a stopped or running node of the running "dure dev"')
+    .argument('<id>', 'node ID, such as n2')
     .usage('<id> [--data-dir <directory>]')
     .action(async (id: string) => {
       const { runDevRestart } = await import('./dev/restart.ts');
@@ -142,11 +142,14 @@ const watchSecondsDefault = 2;
 
 function statusCommand(): Command {
   const command = addSeedOptions(new Command('status'))
-    .description('how the cluster is: every node, what is wrong, and what to do')
-    .option('--json', 'for programs')
-    .option('--storage', 'of each node: live and dead bytes, amplification, cache hits, stalls')
-    .option('--watch [seconds]', `again and again, every ${watchSecondsDefault} seconds`)
-    .option('--check', 'exit code 2 unless all is well');
+    .description('show cluster health: every node, each problem, and what to do about it')
+    .option('--json', 'print JSON')
+    .option(
+      '--storage',
+      'show storage statistics per node: live and dead bytes, write amplification, cache hits, stalls',
+    )
+    .option('--watch [seconds]', `refresh repeatedly (default: every ${watchSecondsDefault} seconds)`)
+    .option('--check', 'exit with code 2 unless the cluster is healthy');
   return command.action(async (options: Given) => {
     const { watch } = options;
     const seconds = watch === true ? watchSecondsDefault : watch === undefined ? undefined : Number(watch);
@@ -169,9 +172,9 @@ function statusCommand(): Command {
 
 function repairCommand(): Command {
   const command = addSeedOptions(new Command('repair'))
-    .description('compare all replicas now, and exchange what differs')
-    .option('--partition <number>', 'only this one')
-    .option('--json', 'for programs: a line now and then, the last with "done": true');
+    .description('run anti-entropy now: compare all replicas and repair differences')
+    .option('--partition <number>', 'repair only this partition')
+    .option('--json', 'print progress as JSON lines; the last has "done": true');
   return command.action(async (options: Given) => {
     const partition = options.partition === undefined ? undefined : Number(options.partition);
     // Not only whether it is a number: to JavaScript, nothing at all is 0.
@@ -192,8 +195,8 @@ function repairCommand(): Command {
 
 function policyCommand(): Command {
   const list = addSeedOptions(new Command('list'))
-    .description('what every node goes by, prefix by prefix')
-    .option('--json', 'for programs');
+    .description('list the policies in effect on each node, by prefix')
+    .option('--json', 'print JSON');
   list.action(async (options: Given) => {
     endWithReader();
     const { runPolicyList } = await import('./cli/policy.ts');
@@ -212,26 +215,28 @@ function policyCommand(): Command {
     .argument('<prefix>', '"" for the default')
     .argument(
       '<words...>',
-      'PA/EL, PA/EC, PC/EL, PC/EC, or R=1 W=3 STRICT; then what changes it: SIBLINGS TTL=30s',
+      'PA/EL, PA/EC, PC/EL, PC/EC, or R=1 W=3 STRICT; then modifiers, such as SIBLINGS TTL=30s',
     )
-    .option('--database <number>', 'of which database; 0 if left out')
-    .option('--json', 'for programs');
+    .option('--database <number>', 'database number (default: 0)')
+    .option('--json', 'print JSON');
   set.action((prefix: string, words: string[], options: Given) => change(prefix, words.join(' '), options));
   const unset = addSeedOptions(new Command('unset'))
-    .description('take back what was set: the configurations of the nodes apply again')
+    .description('remove a policy that was set at run time, so that the configured one applies again')
     .argument('<prefix>', '"" for the default')
-    .option('--database <number>', 'of which database; 0 if left out')
-    .option('--json', 'for programs');
+    .option('--database <number>', 'database number (default: 0)')
+    .option('--json', 'print JSON');
   unset.action((prefix: string, options: Given) => change(prefix, undefined, options));
   return new Command('policy')
-    .description('the consistency of keys by their prefixes: see it, and change it while the cluster runs')
+    .description('show and change the consistency policies of key prefixes in a running cluster')
     .addCommand(list)
     .addCommand(set)
     .addCommand(unset);
 }
 
 function configCommand(): Command {
-  const check = new Command('check').description('tell every problem of a configuration; starts nothing');
+  const check = new Command('check').description(
+    'validate a configuration and report every problem, without starting a node',
+  );
   addSettings(check.addOption(configOption()), nodeSettings);
   check.action((options: { config?: string }) => {
     const sources = { file: options.config, flags: flagsOf(check, nodeSettings), environment: process.env };
@@ -246,28 +251,32 @@ function configCommand(): Command {
     const { nodeId, clusterName, members, storage, dataDir } = config;
     const count = members.length === 1 ? '1 member' : `${members.length} members`;
     process.stdout.write(
-      `The configuration is good: node ${nodeId} of cluster ${clusterName}, ${count}, ` +
-        `${storage.engine} in ${dataDir}.\n`,
+      `The configuration is valid: node ${nodeId} of cluster ${clusterName}, ${count}, ${storage.engine} ` +
+        `in ${dataDir}.\n`,
     );
   });
   const schema = new Command('schema')
-    .description(
-      'the JSON Schema of the YAML file: with it editors complete settings, explain and check them',
-    )
+    .description('print the JSON Schema of the YAML file, for completion and validation in editors')
     .action(() => {
       process.stdout.write(`${JSON.stringify(configJsonSchema(), undefined, 2)}\n`);
     });
-  return new Command('config').description('work with configurations').addCommand(check).addCommand(schema);
+  return new Command('config')
+    .description('validate configurations and print their schema')
+    .addCommand(check)
+    .addCommand(schema);
 }
 
 function completionCommand(): Command {
   const command = new Command('completion')
-    .description('a script that completes commands, flags and values in a shell')
+    .description('print a shell completion script for commands, flags and values')
     .addArgument(new Argument('<shell>', 'yours').choices(SHELLS))
     .addHelpText(
       'after',
-      '\nbash: source <(dure completion bash)\nzsh:  source <(dure completion zsh)\nfish: dure completion fish | source\n' +
-        'The same line in ~/.bashrc, ~/.zshrc or config.fish makes it last.',
+      '\n' +
+        'bash: source <(dure completion bash)\n' +
+        'zsh:  source <(dure completion zsh)\n' +
+        'fish: dure completion fish | source\n' +
+        'Add the line to ~/.bashrc, ~/.zshrc or config.fish to make it permanent.',
     );
   return command.action((shell: Shell) => {
     endWithReader();
@@ -293,9 +302,9 @@ async function main(): Promise<void> {
     .addCommand(completionCommand());
   program.exitOverride();
   for (const command of program.commands) {
-    command.exitOverride().showHelpAfterError(`(dure ${command.name()} --help tells more)`);
+    command.exitOverride().showHelpAfterError(`(dure ${command.name()} --help shows the usage)`);
     for (const inner of command.commands) {
-      const advice = `(dure ${command.name()} ${inner.name()} --help tells more)`;
+      const advice = `(dure ${command.name()} ${inner.name()} --help shows the usage)`;
       inner.exitOverride().showHelpAfterError(advice);
     }
   }

@@ -87,7 +87,7 @@ export interface RowCount {
 }
 
 export interface Storage {
-  /** Name of the engine, for INFO: `memory`, `classic-level`, … */
+  /** Name of the engine, for INFO: `memory`, `disk`, … */
   readonly engine: string;
   /** Whether data outlives the process. */
   readonly durable: boolean;

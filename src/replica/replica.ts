@@ -187,7 +187,7 @@ export class Replica {
     if (this.#options.rowDamaged?.(rowKey) === false) return;
     this.rowsDamaged++;
     this.#options.log.write('alarm', 'row-damaged', {
-      meaning: 'a stored row fails its checksum; it is not served, another replica answers',
+      meaning: 'a stored row fails its checksum; it is not served, and another replica answers',
     });
   }
 

@@ -210,7 +210,7 @@ export class Connection implements SessionLink, ReplySink {
     if (this.#replies.length > 0) this.#commandAt = now;
     if (this.#softSince > 0 && now - this.#softSince > limits.outputSoftMs) {
       this.cutForOutput('client-output-over-soft-limit', {
-        meaning: `the client took nothing of what it was sent for ${limits.outputSoftMs} ms; read replies while sending, or send fewer commands at a time`,
+        meaning: `the client read nothing for ${limits.outputSoftMs} ms; read replies while sending, or send fewer commands at a time`,
       });
     } else if (
       !this.session.authenticated &&

@@ -98,7 +98,7 @@ export function begun(
  */
 export function advanced(topology: Topology): Topology {
   const { phase, members, read, other, change } = topology;
-  assert(phase !== 'steady' && change !== undefined, 'a change is under way');
+  assert(phase !== 'steady' && change !== undefined, 'a change is in progress');
   const epoch = epochAfter(topology);
   const isBack = isInVain(topology);
   if (isBack && phase !== 'switch') return takenBack(topology, change.gone, epoch);
@@ -154,15 +154,15 @@ export function cancelled(topology: Topology): Transition {
   const { phase, change } = topology;
   if (phase === 'steady') {
     if (change?.isCancelled) return { topology, warnings: [] };
-    throw refusal('no change is under way that could be cancelled');
+    throw refusal('there is no change in progress to cancel');
   }
   if (phase === 'switch') {
     throw notNow(
-      'the change under way is past its copying: it cannot be cancelled any more, and ends by itself soon',
+      'the change in progress has finished copying: it can no longer be cancelled, and completes soon',
     );
   }
   if (!topology.members.some(({ id }) => topology.read.has(id))) {
-    throw refusal('none of those who were there before the change is left: it cannot be cancelled');
+    throw refusal('none of the members from before the change is left: it cannot be cancelled');
   }
   return { topology: takenBack(topology, [], epochAfter(topology)), warnings: [] };
 }
@@ -186,7 +186,7 @@ export function forced(
     empty === 0
       ? []
       : [
-          `${plural(empty, 'partition')} had no other owner: what only the members that are gone held is lost.`,
+          `${plural(empty, 'partition')} had no other replica: data that only the removed members held is lost.`,
         ];
   const epoch = epochAfter(topology, FORCED_EPOCHS);
   const next =
@@ -235,7 +235,7 @@ function left(topology: Topology, id: string, asker: Asker): Transition {
   if (isDone) return { topology, warnings: [] };
   checkKnown(topology, [id]);
   checkSteady(topology, asker.wall);
-  if (members.length === 1) throw refusal(`${id} is the last member: nobody is there to take what it holds`);
+  if (members.length === 1) throw refusal(`${id} is the last member: no other node can take over its data`);
   return beginning(topology, asker, { kind: 'leave', nodes: [id], leaving: [id] });
 }
 
@@ -255,7 +255,7 @@ function removed(topology: Topology, ids: readonly string[], asker: Asker): Tran
   if (empty > 0) {
     throw refusal(
       `${plural(empty, 'partition')} would lose ${empty === 1 ? 'its' : 'their'} last replica with ` +
-        `${lost.join(', ')}: remove fewer at a time, or use force if they are lost for good`,
+        `${lost.join(', ')}: remove fewer at a time, or use force if they are permanently lost`,
     );
   }
   const epoch = epochAfter(topology);
@@ -278,7 +278,7 @@ function replaced(topology: Topology, id: string, member: TopologyMember, asker:
   if (isSame && differenceOf(topology.member(member.id), member) === undefined)
     return { topology, warnings: [] };
   if (id === member.id) {
-    throw refusal(`${id} cannot take its own place: a member that lost its disk is just started again`);
+    throw refusal(`${id} cannot replace itself: to recover a member that lost its disk, just restart it`);
   }
   checkKnown(topology, [id]);
   checkSteady(topology, asker.wall);
@@ -286,7 +286,7 @@ function replaced(topology: Topology, id: string, member: TopologyMember, asker:
   checkNewcomer(topology, member, [id]);
   const empty = partitionsOnlyOf(topology, [id]);
   if (empty > 0) {
-    throw refusal(`${plural(empty, 'partition')} would lose the last replica: nobody but ${id} holds it`);
+    throw refusal(`${plural(empty, 'partition')} would lose the last replica: only ${id} holds it`);
   }
   const members = [...topology.members.filter((other) => other.id !== id), member];
   return beginning(topology, asker, { kind: 'replace', nodes: [member.id], gone: [id], members });
@@ -301,7 +301,7 @@ function withoutLost(topology: Topology, lost: readonly string[], asker: Asker, 
 /** Members are lost while a change is under way: it goes on and asks them nothing. */
 function lostMeanwhile(topology: Topology, ids: readonly string[], epoch: number): Topology {
   const { phase, read, other, change, members } = topology;
-  assert(change !== undefined, 'a change is under way');
+  assert(change !== undefined, 'a change is in progress');
   const gone = [...new Set([...change.gone, ...ids])];
   return new Topology({
     epoch,
@@ -353,7 +353,7 @@ function beginning(
   const { read } = topology;
   const epoch = draft.epoch ?? epochAfter(topology);
   const owners = members.filter(({ id }) => !leaving.includes(id));
-  if (owners.length === 0) throw refusal('somebody must stay to hold the data');
+  if (owners.length === 0) throw refusal('at least one member must remain to hold the data');
   const isEnrolling = members.some(({ id }) => !read.has(id));
   const lost = topology.members.filter(({ id }) => gone.includes(id));
   const next = new Topology({
@@ -408,7 +408,7 @@ function isToOwn(topology: Topology, id: string): boolean {
 /** Those of `ids` that are members still. @throws CodedError `invalid`. */
 function lostAmong(topology: Topology, ids: readonly string[]): string[] {
   const distinct = [...new Set(ids)];
-  if (distinct.length === 0) throw refusal('say which members are gone');
+  if (distinct.length === 0) throw refusal('specify which members are lost');
   const { gone = [], nodes = [], isCancelled } = topology.change ?? {};
   // A newcomer that is lost is forgotten: nothing is left of the change that was for it.
   const isGone = (id: string): boolean => gone.includes(id) || (isCancelled === true && nodes.includes(id));
@@ -418,7 +418,7 @@ function lostAmong(topology: Topology, ids: readonly string[]): string[] {
   );
   const lost = distinct.filter((id) => topology.has(id));
   if (lost.length === topology.members.length) {
-    throw refusal('somebody must stay: these are all the members there are');
+    throw refusal('at least one member must remain, and these are all the members');
   }
   return lost;
 }
@@ -437,7 +437,7 @@ function partitionsOnlyOf(topology: Topology, ids: readonly string[]): number {
 
 function checkNewcomer(topology: Topology, member: TopologyMember, gone: readonly string[]): void {
   if (topology.ghosts.includes(member.id)) {
-    throw notNow(`${member.id} is being removed: wait until it is, or take another name`);
+    throw notNow(`${member.id} is being removed: wait until that completes, or use another ID`);
   }
   checkAddresses(
     member,
@@ -450,7 +450,7 @@ function checkKnown(topology: Topology, ids: readonly string[]): void {
   if (unknown.length === 0) return;
   const names = topology.members.map(({ id }) => id);
   const shown = names.length > 20 ? `${names.slice(0, 20).join(', ')}, …` : names.join(', ');
-  throw refusal(`${unknown.join(', ')} is no member; the members are ${shown}`);
+  throw refusal(`${unknown.join(', ')} is not a member; the members are ${shown}`);
 }
 
 /** @throws CodedError `unavailable` while a change is under way. */
@@ -461,7 +461,7 @@ function checkSteady(topology: Topology, wall: number): void {
   const since = durationWords(wall - beganAt);
   const advice = phase === 'switch' ? 'wait for it' : 'wait for it, or cancel it';
   throw notNow(
-    `another change is under way: ${kind} ${nodes.join(', ')} (change ${id}, phase ${phase}, begun ${since} ago); ${advice}`,
+    `another change is in progress: ${kind} ${nodes.join(', ')} (change ${id}, phase ${phase}, started ${since} ago); ${advice}`,
   );
 }
 

@@ -21,15 +21,16 @@ export function refusal(fault: string): CodedError {
 /** @throws CodedError `invalid`: what cannot be used about a member, by itself. */
 export function checkMember(member: TopologyMember): void {
   const { id, host, zone, respPort, peerPort, httpPort } = member;
-  if (!idPattern.test(id)) throw refusal(`a node is named by 1 to 64 of A-Z a-z 0-9 . _ -, not by "${id}"`);
-  if (!hostPattern.test(host)) throw refusal(`"${host}" is no host that ${id} could be dialled at`);
+  if (!idPattern.test(id)) throw refusal(`a node ID is 1 to 64 of A-Z a-z 0-9 . _ -, not "${id}"`);
+  if (!hostPattern.test(host)) throw refusal(`"${host}" is not a valid host for ${id}`);
   if (zone.length < 1 || zone.length > zoneLengthMax || !zone.isWellFormed()) {
     throw refusal(`the zone of ${id} is not a text of 1 to ${zoneLengthMax} characters`);
   }
   checkWeight(id, member.weight);
   const ports = [respPort, peerPort, httpPort];
   for (const port of ports) {
-    if (!Number.isInteger(port) || port < 0 || port > portMax) throw refusal(`${port} is no port of ${id}`);
+    if (!Number.isInteger(port) || port < 0 || port > portMax)
+      throw refusal(`${port} is not a valid port for ${id}`);
     if (port !== 0 && ports.indexOf(port) !== ports.lastIndexOf(port)) {
       throw refusal(`${id} has port ${port} twice`);
     }
@@ -53,7 +54,7 @@ export function checkAddresses(member: TopologyMember, others: Iterable<Topology
     if (other.id === member.id || other.host !== member.host) continue;
     const taken = portsOf(other).find((port) => own.includes(port));
     if (taken === undefined) continue;
-    throw refusal(`${member.host}:${taken} cannot be an address of ${member.id}: it is one of ${other.id}`);
+    throw refusal(`${member.host}:${taken} cannot be an address of ${member.id}: it belongs to ${other.id}`);
   }
 }
 

@@ -67,7 +67,11 @@ for (const [shell, asking] of Object.entries(shells)) {
 
     test('knows the words that a setting takes, and files where one is meant', () => {
       const engines = completed('dure', 'start', '--node-id', 'n4', '--storage-engine', '');
-      assert.deepEqual([...engines].filter((word) => word !== '').sort(), ['classic-level', 'memory']);
+      assert.deepEqual([...engines].filter((word) => word !== '').sort(), [
+        'classic-level',
+        'disk',
+        'memory',
+      ]);
       assert.ok(completed('dure', 'start', '--config', 'package').includes('package.json'));
     });
   });

@@ -107,12 +107,12 @@ describe('dure dev', () => {
     const base = String(await freePortBase(3));
     const second = await dev(['--nodes', '2', '--port', base, '--data-dir', one.directory]);
     assert.equal(second.code, 1);
-    assert.match(second.stderr, /in use by process \d+.*A cluster runs there already/);
+    assert.match(second.stderr, /in use by process \d+.*A cluster is already running there/);
     const elsewhere = mkdtempSync(join(tmpdir(), 'dure-test-'));
     ends.push(() => rmSync(elsewhere, { recursive: true }));
     const busy = await dev(['--nodes', '1', '--port', String(one.port), '--data-dir', elsewhere]);
     assert.equal(busy.code, 1);
-    assert.match(busy.stderr, new RegExp(`in use by other programs: ports ${one.port}, .*--port`));
+    assert.match(busy.stderr, new RegExp(`in use by other processes: ports ${one.port}, .*--port`));
     assert.equal(existsSync(join(elsewhere, 'n1')), false, 'nothing was written');
   });
 
@@ -138,12 +138,12 @@ describe('dure dev', () => {
     const one = await cluster(3);
     await withClient(one.respPort(0), (client) => client.set('before', '1'));
     await one.kill(1);
-    await one.dev.says(/n2 \(process \d+\) was ended by SIGKILL\. 2 of 3 nodes go on/);
+    await one.dev.says(/n2 \(process \d+\) was killed by SIGKILL\. 2 of 3 nodes are still running/);
     const command = /To start it again:\n {2}(.+)\n/.exec(one.dev.stderr)?.[1];
     assert.equal(command, one.node(1).argv.join(' '));
     await until(async () => {
       const { stdout } = await run([...DURE, 'status', '--data-dir', one.directory]);
-      return /Do: +npx dure dev restart n2 --data-dir \S+; it catches up by itself/.test(stdout);
+      return /Do: +npx dure dev restart n2 --data-dir \S+; it catches up automatically/.test(stdout);
     }, 'the status names the command');
     await withClient(one.respPort(2), (client) => client.set('during', '2'));
     await one.restart(1);
@@ -157,16 +157,16 @@ describe('dure dev', () => {
     const restart = (id: string) =>
       run([...DURE, 'dev', 'restart', id, '--data-dir', one.directory], { timeoutMs: 90_000 });
     await one.kill(1);
-    await one.dev.says(/2 of 3 nodes go on/);
+    await one.dev.says(/2 of 3 nodes are still running/);
     const byHand = new Started([...one.node(1).argv]);
     ends.push(() => byHand.end('SIGKILL'));
-    await one.dev.says(new RegExp(`n2 was started again, as process ${byHand.pid}`));
+    await one.dev.says(new RegExp(`n2 was restarted, as process ${byHand.pid}`));
     assert.equal(one.node(1).pid, byHand.pid);
     await one.kill(0);
-    await one.dev.says(/n1 .*2 of 3 nodes go on[\s\S]*npx dure dev restart n1 --data-dir/);
+    await one.dev.says(/n1 .*2 of 3 nodes are still running[\s\S]*npx dure dev restart n1 --data-dir/);
     const back = await restart('n1');
     assert.equal(back.code, 0, back.stderr);
-    assert.equal(back.stdout, `n1 runs again, as process ${one.node(0).pid}.\n`);
+    assert.equal(back.stdout, `n1 is running again, as process ${one.node(0).pid}.\n`);
     // One that runs is ended first, whoever started it.
     assert.equal((await restart('n2')).code, 0);
     assert.equal((await byHand.finished()).code, 0);
@@ -176,14 +176,14 @@ describe('dure dev', () => {
     await one.kill(2);
     const last = new Started([...one.node(2).argv]);
     ends.push(() => last.end('SIGKILL'));
-    await one.dev.says(new RegExp(`n3 was started again, as process ${last.pid}`));
+    await one.dev.says(new RegExp(`n3 was restarted, as process ${last.pid}`));
     const pids = one.file().nodes.map(({ pid }) => pid);
     assert.match((await one.dev.end('SIGINT')).stdout, /Stopping 3 nodes/);
     await last.finished();
     assert.deepEqual(pids.filter(isAlive), []);
     const late = await restart('n1');
     assert.equal(late.code, 1);
-    assert.match(late.stderr, /no "dure dev" runs/);
+    assert.match(late.stderr, /no "dure dev" is running/);
   });
 
   it('starts on what a killed one left: a node that runs, and files that are damaged', async () => {
@@ -195,7 +195,10 @@ describe('dure dev', () => {
     await byHand.says(/node-ready/);
     await one.dev.end('SIGKILL');
     await one.startAgain();
-    assert.match(one.dev.stdout, new RegExp(`n2 still runs from before, as process ${byHand.pid}`));
+    assert.match(
+      one.dev.stdout,
+      new RegExp(`n2 is still running from an earlier run, as process ${byHand.pid}`),
+    );
     assert.equal((await byHand.finished()).code, 0);
     await one.dev.end();
     // As an earlier release left them after a power cut.
@@ -213,7 +216,7 @@ describe('dure dev', () => {
   it('lets go of a node that was removed while it did not run, and adds none for it', async () => {
     const one = await cluster(3);
     await one.kill(2);
-    await one.dev.says(/2 of 3 nodes go on/);
+    await one.dev.says(/2 of 3 nodes are still running/);
     const words = ['node', 'remove', 'n3', '--yes', '--data-dir', one.directory];
     const removed = await run([...DURE, ...words], { timeoutMs: 60_000 });
     assert.equal(removed.code, 0, removed.stderr);
@@ -270,6 +273,6 @@ describe('dure dev', () => {
       'memory',
     ]);
     assert.equal(code, 1);
-    assert.match(stderr, new RegExp(`peerPort 127.0.0.1:${base + 1000} is in use by another program`));
+    assert.match(stderr, new RegExp(`peerPort 127.0.0.1:${base + 1000} is in use by another process`));
   });
 });

@@ -100,7 +100,10 @@ it('a rolling restart under load: nothing lost, nothing unknown, and what is ref
   assert.equal(await write('in-grace'), 'ok');
   const { code, stdout } = await draining;
   assert.equal(code, 0);
-  assert.match(stdout, /serves on for 5 s …\nn1 is drained: it takes no requests\. Stop its process now/);
+  assert.match(
+    stdout,
+    /keeps serving for 5 s …\nn1 is drained: it accepts no requests\. Stop its process now/,
+  );
   assert.equal(await write('after-grace'), 'fail ASK');
   assert.equal(await cluster.stop(first), 0);
 });

@@ -138,7 +138,7 @@ describe('a cluster of processes', () => {
     // It has no part in the cluster any more, and says so; its data stay.
     const late = await start().finished();
     assert.equal(late.code, 5, late.stderr);
-    assert.match(late.stderr, /n4 is no member of cluster dure any more/);
+    assert.match(late.stderr, /n4 is no longer a member of cluster dure/);
     // What it did before it was told to stop is asked of every node alike.
     await cluster.stop();
     await cluster.startAgain();
@@ -195,7 +195,7 @@ describe('a cluster of processes', () => {
     fourth.child.kill('SIGCONT');
     const ended = await fourth.finished(30_000);
     assert.equal(ended.code, 5, ended.stdout.slice(-2000));
-    assert.match(ended.stdout, /the others go on without this node.*node-removed/);
+    assert.match(ended.stdout, /the cluster continues without this node.*node-removed/);
     await steadyTopology([http[0]!, http[1]!], ['n1', 'n2']);
     await checkAll(port + 1);
   });
@@ -245,7 +245,7 @@ describe('dure dev', () => {
 
     const five = dev('--nodes', '5', ...flags);
     await five.says(/5 members in 1 zone/, 2 * changeMaxMs);
-    assert.match(five.stdout, /Next: {2}it grows to 5, while it is used/);
+    assert.match(five.stdout, /Next: {2}it grows to 5 while serving requests/);
     assert.match(five.stdout, /n4 joins, at port[\s\S]*n5 joins, at port/);
     assert.deepEqual(
       nodesNoted().map(({ id, pid, joined }) => [id, isAlive(pid), joined === true]),

@@ -115,7 +115,7 @@ describe('kill -9', () => {
     await delay(3000);
     const gapMs = load.gapMs(killedAt, performance.now());
     assert.ok(gapMs < 1000, `requests paused for ${Math.round(gapMs)} ms`);
-    assert.match(cluster.dev.stderr, /n3 .*was ended by SIGKILL[\s\S]*To start it again/);
+    assert.match(cluster.dev.stderr, /n3 .*was killed by SIGKILL[\s\S]*To start it again/);
     test.diagnostic(`longest pause after the kill: ${Math.round(gapMs)} ms`);
     const whileAway = load.acknowledged.filter(({ at }) => at > killedAt + 1000);
     assert.ok(whileAway.length > 100, `${whileAway.length} writes while the node was away`);

@@ -159,7 +159,7 @@ test('pods of the chart found, join and leave, by load and by hand', {
     server.set(5);
     await reach(five, 5);
     // It found the disk of the one that left.
-    assert.match(kubelet.pod(3).output, /shop-3 has left the cluster before, .* was emptied/);
+    assert.match(kubelet.pod(3).output, /shop-3 had left the cluster .* was emptied/);
     server.set(3);
     await reach(three, 3);
     for (const pod of ['shop-3', 'shop-4']) {

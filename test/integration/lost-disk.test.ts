@@ -216,7 +216,8 @@ describe('lost and damaged disks', () => {
       writeFileSync(join(dataDir(), 'store', 'keys-99'), 'nonsense');
     });
     assert.equal(generation, 4);
-    assert.match(started.stdout, /storage-set-aside/);
+    assert.match(started.stdout, /"event":"storage-quarantined"/);
+    assert.match(started.stdout, /"deprecatedBy":"storage-quarantined".*"event":"storage-set-aside"/);
     const kept = readdirSync(dataDir()).filter((name) => name.startsWith('damaged-'));
     assert.equal(kept.length, 1);
     assert.ok(existsSync(join(dataDir(), kept[0]!, 'store', 'manifest-0')));

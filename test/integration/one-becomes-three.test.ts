@@ -175,7 +175,7 @@ it('a node that is given up while it starts ends, and says that it is no member'
   assert.equal(answer.status, 200, await wholeText(answer));
   const { code, stderr, stdout } = await second.finished(30_000);
   assert.equal(code, 5, `${stdout}\n${stderr}`);
-  assert.match(`${stdout}${stderr}`, /no member of cluster|the others go on without this node/);
+  assert.match(`${stdout}${stderr}`, /no longer a member of cluster|the cluster continues without this node/);
   assert.equal(await client.get('key'), 'value');
   client.disconnect();
   const { phase, members } = await topologyAt(house.httpPort(1));

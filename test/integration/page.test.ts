@@ -69,7 +69,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     const load = (async () => {
       while (!isOver) await client.ask(['GET', hostileKey]);
     })();
-    const keys = page.getByRole('region', { name: 'Most asked for keys' });
+    const keys = page.getByRole('region', { name: 'Hot keys' });
     await keys.getByText(hostileKey).waitFor();
     await page
       .getByRole('region', { name: 'Commands', exact: true })
@@ -89,13 +89,13 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     for (let i = 0; i < 20; i++) await client.ask(['SET', `while-away:${i}`, 'v']);
     client.end();
     await node('n3')
-      .getByText(/\d+ rows wait for it/)
+      .getByText(/\d+ hints pending/)
       .waitFor();
     await page.getByText(/start n3 again/).waitFor();
     assert.equal(await node('n3').getByRole('link').count(), 0, 'its own page is down too');
     await treat('n3', 'revive');
     await node('n3').getByText(/^up /).waitFor();
-    await node('n3').getByText('nothing waits for it').waitFor();
+    await node('n3').getByText('no hints pending').waitFor();
   });
 
   test('shows where a key lies', async () => {
@@ -106,7 +106,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     const { partitions, lists } = (await answer.json()) as TopologyAnswer;
     const owners = lists!.read[Math.floor((slot / 16_384) * partitions)]!.map((index) => lists!.ids[index]);
     await page.getByRole('link', { name: 'Ring' }).click();
-    await page.getByLabel('Where does this key lie?').fill('cart:7');
+    await page.getByLabel('Where is this key stored?').fill('cart:7');
     await page.getByText(`slot ${slot},`).waitFor();
     assert.deepEqual(await page.locator('.place li').allInnerTexts(), owners);
   });
@@ -130,13 +130,13 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     await client.ask(['SET', key, 'of somebody else']);
     await value.fill('of one who has not seen that');
     await page.getByRole('button', { name: 'Save' }).click();
-    await page.getByText('Somebody else has changed it').waitFor();
+    await page.getByText('Another client has changed it').waitFor();
     assert.equal(textOf(await client.ask(['GET', key])), 'of somebody else');
-    await page.getByRole('button', { name: 'Read again' }).click();
+    await page.getByRole('button', { name: 'Reload' }).click();
     const isRead = async (): Promise<boolean> => (await value.inputValue()) === 'of somebody else';
     await until(isRead, 'it is read again', BROWSER_MS);
     await page.getByRole('button', { name: 'Delete', exact: true }).click();
-    await page.getByRole('button', { name: 'Delete it for good?' }).click();
+    await page.getByRole('button', { name: 'Delete it permanently?' }).click();
     await page.getByText('Deleted.').waitFor();
     assert.equal(await client.ask(['GET', key]), null);
     assert.equal(await page.title(), 'Dure');
@@ -161,30 +161,30 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
   });
 
   test('kills, freezes and brings back nodes by a click, under load', async () => {
-    await page.getByRole('link', { name: 'Break it' }).click();
+    await page.getByRole('link', { name: 'Fault injection' }).click();
     await page.getByRole('slider').fill('80');
-    await page.getByText(/^[1-9]\d* requests answered a second/).waitFor();
+    await page.getByText(/^[1-9]\d* requests per second/).waitFor();
     await page.getByText('writes reach 3 of 3 copies: 100 % of the keys').waitFor();
     const { pid } = cluster.node(1);
     await node('n2').getByRole('button', { name: 'Kill' }).click();
     await until(() => !isAlive(pid), 'n2 is killed', BROWSER_MS);
     await node('n2')
-      .getByText(/\d+ rows wait for it/)
+      .getByText(/\d+ hints pending/)
       .waitFor();
     await page.getByText('writes reach 2 of 3 copies: 100 % of the keys').waitFor();
-    await node('n2').getByRole('button', { name: 'Bring back' }).click();
-    await node('n2').getByText('nothing waits for it').waitFor();
+    await node('n2').getByRole('button', { name: 'Revive' }).click();
+    await node('n2').getByText('no hints pending').waitFor();
     await node('n2').getByRole('button', { name: 'Freeze' }).click();
     await node('n2').getByText('down', { exact: true }).waitFor();
     assert.ok(isAlive(cluster.node(1).pid), 'it is frozen, not dead');
-    await node('n2').getByRole('button', { name: 'Bring back' }).click();
+    await node('n2').getByRole('button', { name: 'Revive' }).click();
     await node('n2').getByText(/^up /).waitFor();
-    await node('n2').getByRole('button', { name: 'Cut off' }).click();
+    await node('n2').getByRole('button', { name: 'Isolate' }).click();
     await until(async () => (await statusOf(0, 'n2')) === 'down', 'the others miss n2', BROWSER_MS);
     assert.notEqual(await statusOf(1, 'n2'), 'down', 'it runs, and takes requests');
-    await node('n2').getByRole('button', { name: 'Mend its links' }).click();
+    await node('n2').getByRole('button', { name: 'Restore links' }).click();
     await until(async () => (await statusOf(0, 'n2')) === 'alive', 'the others hear n2', BROWSER_MS);
-    await node('n2').getByText('nothing waits for it').waitFor();
+    await node('n2').getByText('no hints pending').waitFor();
     await page.getByRole('slider').fill('0');
     await page.getByRole('link', { name: 'Overview' }).click();
   });
@@ -198,10 +198,10 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     };
     // Each way takes 100 ms longer, and a second copy is waited for.
     const roundTripMs = 200;
-    await page.getByRole('link', { name: 'Break it' }).click();
+    await page.getByRole('link', { name: 'Fault injection' }).click();
     await page.getByRole('slider').fill('40');
     await node('n1').getByRole('button', { name: 'Slow down' }).click();
-    await page.getByText(/^[1-9]\d* requests answered a second, within ([2-9]\d\dms|\d.*s),/).waitFor();
+    await page.getByText(/^[1-9]\d* requests per second, answered within ([2-9]\d\dms|\d.*s),/).waitFor();
     let slow = 0;
     const isSlow = async (): Promise<boolean> => {
       slow = (await put()) >= roundTripMs ? slow + 1 : 0;
@@ -209,7 +209,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     };
     await until(isSlow, 'no write is quicker than the way there and back', BROWSER_MS);
     await page.getByRole('slider').fill('0');
-    await node('n1').getByRole('button', { name: 'Mend its links' }).click();
+    await node('n1').getByRole('button', { name: 'Restore links' }).click();
     await until(async () => (await put()) < roundTripMs, 'n1 is quick again', BROWSER_MS);
     await node('n1').getByRole('button', { name: 'Slow down' }).waitFor();
     await page.getByRole('link', { name: 'Overview' }).click();
@@ -224,16 +224,16 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
   });
 
   test('takes a node in and out, and says first what that moves', async () => {
-    await page.getByRole('link', { name: 'Change', exact: true }).click();
+    await page.getByRole('link', { name: 'Manage', exact: true }).click();
     const member = (id: string) => page.locator(`[data-member="${id}"]`);
     const plan = page.getByRole('form', { name: 'Planned change' });
-    await page.getByRole('button', { name: 'Take a node in…' }).click();
+    await page.getByRole('button', { name: 'Add a node…' }).click();
     await plan.getByText('n4: holds 0 % of the keys now, 75 % then').waitFor();
-    await plan.getByRole('button', { name: 'Do it' }).click();
+    await plan.getByRole('button', { name: 'Apply' }).click();
     await member('n4').getByText('75 %').waitFor();
-    await page.getByText('Change of members under way').waitFor({ state: 'hidden' });
+    await page.getByText('Membership change in progress').waitFor({ state: 'hidden' });
 
-    await member('n4').getByRole('button', { name: 'Leave…' }).click();
+    await member('n4').getByRole('button', { name: 'Decommission…' }).click();
     await plan.getByText('n4: holds 75 % of the keys now, 0 % then').waitFor();
     const [npx, dure, ...words] = (await plan.locator('code').textContent())!.split(' ');
     assert.deepEqual([npx, dure], ['npx', 'dure']);
@@ -241,17 +241,17 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
       encoding: 'utf8',
     });
     assert.match(told, /n4 holds 0 % of the keys, not 75 %[\s\S]*Nothing was changed/);
-    await plan.getByRole('button', { name: 'Never mind' }).click();
+    await plan.getByRole('button', { name: 'Cancel', exact: true }).click();
 
-    await page.getByRole('link', { name: 'Break it' }).click();
+    await page.getByRole('link', { name: 'Fault injection' }).click();
     await node('n4').getByRole('button', { name: 'Kill' }).click();
     await node('n4').getByText('down', { exact: true }).waitFor();
-    await page.getByRole('link', { name: 'Change', exact: true }).click();
+    await page.getByRole('link', { name: 'Manage', exact: true }).click();
     await member('n4').getByRole('button', { name: 'Remove…' }).click();
     await plan.getByText('n4: holds 75 % of the keys now, 0 % then').waitFor();
-    const button = plan.getByRole('button', { name: 'Do it' });
+    const button = plan.getByRole('button', { name: 'Apply' });
     assert.ok(await button.isDisabled(), 'data may be lost: the name is to be typed');
-    await plan.getByLabel(/Type n4 to go on/).fill('n4');
+    await plan.getByLabel(/Type n4 to continue/).fill('n4');
     await button.click();
     await member('n4').waitFor({ state: 'detached' });
     for (const done of ['node|add', 'node|kill', 'members|remove']) {
@@ -280,14 +280,14 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     await once(mute, 'listening');
     const { port } = mute.address() as AddressInfo;
     await post('nodes', { id: 'n9', host: '127.0.0.1', peerPort: port, respPort: 0, httpPort: 0 });
-    await page.getByText(/Asked for by user default from 127\.0\.0\.1:\d+, at n2/).waitFor();
+    await page.getByText(/Requested by user default from 127\.0\.0\.1:\d+, at n2/).waitFor();
     await post('topology/cancel', {});
-    await page.getByText('Change of members under way').waitFor({ state: 'hidden' });
+    await page.getByText('Membership change in progress').waitFor({ state: 'hidden' });
     mute.close();
   });
 
   test('sets a policy, and takes it back', async () => {
-    await page.getByRole('link', { name: 'Change', exact: true }).click();
+    await page.getByRole('link', { name: 'Manage', exact: true }).click();
     const policies = page.getByRole('region', { name: 'Policies' });
     const plan = policies.getByRole('form', { name: 'Planned change' });
     await policies.getByRole('button', { name: 'New policy…' }).click();
@@ -297,17 +297,17 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
       .getByRole('alert')
       .getByText(/PC\/XX/)
       .waitFor();
-    assert.ok(await plan.getByRole('button', { name: 'Do it' }).isDisabled());
+    assert.ok(await plan.getByRole('button', { name: 'Apply' }).isDisabled());
     await plan.getByLabel('Policy').fill('R=1 W=3 STRICT');
-    await plan.getByText('a read asks 1 and a write waits for 3 of 3 copies').waitFor();
-    await plan.getByRole('button', { name: 'Do it' }).click();
-    await policies.getByText('It holds on all nodes.').waitFor();
+    await plan.getByText('a read needs 1 and a write needs 3 of 3 replicas').waitFor();
+    await plan.getByRole('button', { name: 'Apply' }).click();
+    await policies.getByText('Applied on all nodes.').waitFor();
     const client = new RedisClient(cluster.respPort(1));
     const [, prefix] = (await client.ask(['DURE.POLICY', 'GET', 'lock:1'])) as readonly unknown[];
     assert.equal(textOf(prefix), 'lock:');
-    await policies.getByRole('button', { name: 'Take back…' }).click();
-    await plan.getByText('as the configurations of the nodes say').waitFor();
-    await plan.getByRole('button', { name: 'Do it' }).click();
+    await policies.getByRole('button', { name: 'Reset…' }).click();
+    await plan.getByText("as in the nodes' configuration").waitFor();
+    await plan.getByRole('button', { name: 'Apply' }).click();
     await policies.getByRole('rowheader', { name: /^lock:/ }).waitFor({ state: 'detached' });
     client.end();
     await page.getByRole('link', { name: 'Overview' }).click();
@@ -364,17 +364,17 @@ describe('the page of a cluster with a password', { skip: skipWithoutBrowser }, 
     const url = `http://127.0.0.1:${cluster.node(0).httpPort}/`;
     const { page, errors } = await openPage(browser, url);
     await page.locator('[data-node="n1"]').getByText(/^up /).waitFor();
-    await page.getByText('Log in to see and change').waitFor();
+    await page.getByText('Log in to see client activity').waitFor();
     await page.goto(`${url}#data/cart`);
-    await page.getByRole('region', { name: 'cart' }).getByText('Log in to see and change').waitFor();
+    await page.getByRole('region', { name: 'cart' }).getByText('Log in to see client activity').waitFor();
     assert.equal(await page.getByRole('button', { name: 'Create' }).count(), 0);
-    await page.getByRole('link', { name: 'Change', exact: true }).click();
+    await page.getByRole('link', { name: 'Manage', exact: true }).click();
     await page.getByRole('region', { name: 'Members' }).getByText('100 %').waitFor();
-    assert.equal(await page.getByRole('button', { name: 'Take a node in…' }).count(), 0);
+    assert.equal(await page.getByRole('button', { name: 'Add a node…' }).count(), 0);
     await page.goto(`${url}#data/cart`);
     await page.getByLabel('Password').fill('wrong');
     await page.getByRole('button', { name: 'Log in' }).click();
-    await page.getByText('That is not the password.').waitFor();
+    await page.getByText('Wrong password.').waitFor();
     await page.getByLabel('Password').fill('open sesame');
     await page.getByRole('button', { name: 'Log in' }).click();
     await page.getByRole('button', { name: 'Log out' }).waitFor();
@@ -398,7 +398,7 @@ describe('the page of a cluster with a password', { skip: skipWithoutBrowser }, 
     await page.getByLabel('User').fill('reader');
     await page.getByLabel('Password').fill('reads');
     await page.getByRole('button', { name: 'Log in' }).click();
-    await page.getByText('this user is none').waitFor();
+    await page.getByText('this user is not one').waitFor();
     await page.goto(`http://127.0.0.1:${cluster.node(0).httpPort}/#data/note%3A1`);
     await page.getByLabel('Value').fill('changed');
     await page.getByRole('button', { name: 'Save' }).click();

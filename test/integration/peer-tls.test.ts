@@ -58,7 +58,7 @@ describe('a cluster that makes its own certificates', () => {
     const { code, stderr } = await start('n3', '--join', used).finished(60_000);
     assert.equal(code, 1);
     assert.match(stderr, /the token was used already, by "n2"/);
-    await until(() => /newcomer-refused/.test(nodes.get('n1')!.stdout), 'it is logged');
+    await until(() => /join-rejected/.test(nodes.get('n1')!.stdout), 'it is logged');
   });
 
   it('has no place for a node without a certificate', async () => {

@@ -214,7 +214,7 @@ describe('policies at run time', () => {
     const at0 = Number(/TTL=(\d+)s/.exec(await policyAt(0, 'taken:'))![1]);
     // The one under way when it died may have gone out, or not.
     assert.ok(at0 === answered || at0 === answered + 1, `${at0} of ${answered} answered`);
-    assert.match(dure('policy', 'set', 'absent:', 'PC/EL').out, /Missed: n2\. It goes by what held before/);
+    assert.match(dure('policy', 'set', 'absent:', 'PC/EL').out, /Missed: n2\. It uses the previous policy/);
     await cluster.restart(1);
     await connect(1);
     await until(agree, 'all nodes go by the same');

@@ -99,7 +99,7 @@ describe('dure repair', () => {
     assert.equal(all.code, 0, all.stderr);
     assert.match(
       all.stdout,
-      /^all 3,072 pairs of replicas equal after .*: .* differed, .* exchanged, .* between the nodes$/m,
+      /^all 3,072 pairs of replicas equal after .*: .* differed, .* exchanged, .* transferred$/m,
     );
     assert.equal((await repair('--partition', '1024')).code, 2);
     assert.equal((await repair('--partition', 'x')).code, 2);

@@ -60,7 +60,7 @@ describe('dure start', () => {
       assert.equal(code, 2);
       for (const problem of [
         /5 problems in the configuration; nothing was started/,
-        /yaml:4 storage.engine: expected one of classic-level, memory; found "rocks"/,
+        /yaml:4 storage.engine: expected one of disk, memory; found "rocks"/,
         /yaml:5 replicas: expected a whole number from 1 to 15; found 0/,
         /clusterNam: unknown key "clusterNam"; did you mean "clusterName"\?/,
         /--limits-clients-max \(limits.clientsMax\): expected a whole number/,
@@ -109,8 +109,8 @@ describe('dure start', () => {
   it('a mistake on the command line names the help that helps', async () => {
     const cases: readonly (readonly [string, RegExp])[] = [
       ['polcy', /Did you mean policy.*\n\(dure --help lists the commands\)/],
-      ['status --foo', /unknown option '--foo'\n\(dure status --help tells more\)/],
-      ['policy set cart:', /missing required argument 'words'\n\(dure policy set --help tells more\)/],
+      ['status --foo', /unknown option '--foo'\n\(dure status --help shows the usage\)/],
+      ['policy set cart:', /missing required argument 'words'\n\(dure policy set --help shows the usage\)/],
     ];
     for (const [words, complaint] of cases) {
       const { code, stderr } = await run([...DURE, ...words.split(' ')]);
@@ -123,7 +123,7 @@ describe('dure start', () => {
     const { path } = await config();
     const { code, stdout } = await run([...DURE, 'config', 'check', '--config', path]);
     assert.equal(code, 0);
-    assert.match(stdout, /The configuration is good: node n1 of cluster dure, 1 member/);
+    assert.match(stdout, /The configuration is valid: node n1 of cluster dure, 1 member/);
   });
 
   it('runs one node alone, by file, variable and flag, and stops at SIGTERM', async () => {
@@ -187,7 +187,7 @@ describe('dure start', () => {
     for (let attempt = 0; attempt < 2; attempt++) {
       const { code, stderr } = await run([...DURE, 'start', '--config', path]);
       assert.equal(code, 3, stderr);
-      assert.match(stderr, /has lost data it had promised to keep/);
+      assert.match(stderr, /has lost data that it had acknowledged as durable/);
       assert.match(stderr, /--accept-storage-loss/);
     }
     await (await start(path, '--accept-storage-loss')).end();

@@ -141,7 +141,7 @@ describe('dure status', () => {
     assert.match(lineOf(stdout, 'n3'), /no answer +down/);
     assert.match(stdout, /^Degraded: /m);
     assert.match(stdout, /^! {2}n3 is down, silent for .*\(n1, n2 say\)$/m);
-    assert.match(stdout, /^ {3}Do: {4}npx dure dev restart n3 --data-dir \S+; it catches up by itself/m);
+    assert.match(stdout, /^ {3}Do: {4}npx dure dev restart n3 --data-dir \S+; it catches up automatically/m);
     assert.equal((await status()).code, 0, 'without --check it only shows');
   });
 

@@ -50,7 +50,7 @@ it('disk full: writes fail clearly, reads go on, and it recovers by itself', asy
   assert.ok(report.recoveredMs < 10_000);
   assert.equal(report.phantom, false, 'a refused write never shows up');
   assert.equal(report.loss, undefined);
-  assert.deepEqual(report.events, ['storage-full', 'storage-space-back']);
+  assert.deepEqual(report.events, ['storage-full', 'storage-space-recovered']);
 });
 
 it('disk full: data of an earlier release is not converted, stays as it is, and is once there is space', async (context) => {
@@ -64,7 +64,10 @@ it('disk full: data of an earlier release is not converted, stays as it is, and 
   }
   const { code, message, before, after, later, missing, events } = JSON.parse(output);
   assert.equal(code, 'storage-full');
-  assert.match(message, /no space for a copy .*about \d MB.*nothing was changed.*they fill this node again/);
+  assert.match(
+    message,
+    /no space for a copy .*about \d MB.*nothing was changed.*this node rebuilds from them/,
+  );
   assert.deepEqual(after, before);
   assert.deepEqual([later, missing], [undefined, 0]);
   assert.deepEqual(events, ['storage-conversion-began', 'storage-converted']);

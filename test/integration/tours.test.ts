@@ -10,7 +10,7 @@ const refused = /→ TRYAGAIN only \d of 3 replicas/;
 /** By the beginning of the name: what the steps show, in part. The fourth takes a node in, which stays. */
 const tours: readonly (readonly [name: RegExp, results: readonly (readonly RegExp[])[]])[] = [
   [/^N, R, W/, [[/two .*→ OK/], [/→ "one"/], [/→ "two"/, refused], [refused, /three .*→ OK/]]],
-  [/^A cut network/, [[/ann .*→ OK/], [/GET/, refused, /bob/, refused], [/→ "free"/], [/→ "ann"/]]],
+  [/^Network partition/, [[/ann .*→ OK/], [/GET/, refused, /bob/, refused], [/→ "free"/], [/→ "ann"/]]],
   [/^Siblings/, [[/eggs .*→ OK/, /tea .*→ OK/], [/→ "tea" and "eggs"/], [/→ OK/, /→ "eggs\+tea"/]]],
   [/^Sloppy quorums/, [[/first .*→ OK/], [/second .*→ OK/], [/→ "first"/], [/→ "second"/]]],
   [
@@ -38,7 +38,7 @@ const tours: readonly (readonly [name: RegExp, results: readonly (readonly RegEx
     ],
   ],
   [/^Hints/, [[/→ OK/], [/→ "bread"/]]],
-  [/^Hash trees/, [[/item4.*→ OK/], [/↔ .*[1-4] keys differed/], [/→ "new"/]]],
+  [/^Merkle trees/, [[/item4.*→ OK/], [/↔ .*[1-4] keys differed/], [/→ "new"/]]],
 ];
 
 describe('guided tours', { skip: skipWithoutBrowser }, () => {
@@ -65,17 +65,17 @@ describe('guided tours', { skip: skipWithoutBrowser }, () => {
       const region = page.getByRole('region', { name: 'Guided tours' });
       await region.getByRole('button', { name }).click();
       for (const [index, parts] of results.entries()) {
-        await region.getByRole('button', { name: 'Do this' }).click();
+        await region.getByRole('button', { name: 'Run this step' }).click();
         const shown = region.locator('.tour li').nth(index).locator('pre');
         const text = new RegExp(parts.map(({ source }) => source).join(String.raw`[\s\S]*`));
         await shown.getByText(text).waitFor();
       }
-      await region.getByText('Why it is so').waitFor();
+      await region.getByText('Explanation:').waitFor();
     });
   }
 
   test('hash trees are drawn down to the buckets of the keys that differed', async () => {
-    const trees = page.getByRole('region', { name: 'Hash trees' });
+    const trees = page.getByRole('region', { name: 'Merkle trees' });
     // Several comparisons may have found some of the keys.
     await trees
       .getByText(/hashes on 5 levels were compared, and [1-4] keys differed/)

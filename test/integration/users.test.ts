@@ -138,7 +138,7 @@ print(a.acl_setuser('py', enabled=True, nopass=True, keys=['p*'], commands=['+ge
       run('shop', 's3cret'),
       /User shop has no permissions to run the 'dure.policy\|list' command/,
     );
-    assert.match(run('shop', 'wrong'), /does not take this password/);
+    assert.match(run('shop', 'wrong'), /rejected this password/);
   });
 
   it('are told of a node that was missed, which knows them when it is back', async () => {

@@ -86,7 +86,7 @@ function testSurface(release: Release): void {
     // It was not told who makes nodes, and asks for that once the settings are good.
     assert.match(
       stderr,
-      /who makes nodes\?/,
+      /no way to create nodes/,
       `an autoscaler with these settings would not start:\n${stderr}`,
     );
   });

@@ -100,7 +100,7 @@ describe('from 0.2.0 in plain text to TLS between nodes, one node at a time', ()
     rmSync(join(nodes.dataOf('n3'), 'peers'), { recursive: true });
     nodes.spawn('n3', DURE);
     await until(
-      () => /"n3\\" speaks plain text/.test(nodes.processes.get('n1')!.stdout),
+      () => /"n3\\" uses plain text/.test(nodes.processes.get('n1')!.stdout),
       'n1 refuses it',
       60_000,
     );

@@ -179,7 +179,7 @@ function answerOf(id: string, ids: readonly string[]): AnswerDraft {
       readsValuesSum: 57,
     },
     storage: {
-      engine: 'classic-level',
+      engine: 'disk',
       durable: true,
       state: 'ok',
       failure: '',

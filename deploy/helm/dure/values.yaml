@@ -1,32 +1,32 @@
-# Every value, its default and what it means. values.schema.json says what may stand here; docs/operating/kubernetes.md
-# walks through it.
+# All values with their defaults. values.schema.json validates them; docs/operating/kubernetes.md is the guide.
 
 image:
   repository: dure
-  # The version of the chart's application if left empty.
+  # Empty: the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Name of the objects; that of the release if left empty.
+# Name of the Kubernetes objects. Empty: the release name.
 fullnameOverride: ""
 
-# Nodes that found the cluster together: pods 0 to founders - 1. Fixed when the cluster is made, and the fewest there
-# can ever be. The pods above them join. Zones of the machines need 1 (see zone.fromPodLabel).
+# Number of bootstrap nodes: pods 0 to founders - 1 create the cluster, and later pods join it. Fixed at installation,
+# and also the minimum cluster size. Must be 1 with zone.fromPodLabel.
 founders: 3
-# Pods now; empty for as many as there are already (founders, when there are none). Set it for a change by hand; with
-# the autoscaler leave it empty. Where Helm does not see the cluster ("helm template", and so Argo CD), empty is
-# founders, always: see "How many pods there are" in docs/operating/kubernetes.md.
+# Number of pods. Empty: keep the current number (founders at installation). Set it to scale manually; leave it empty
+# with the autoscaler. Where Helm cannot query the cluster ("helm template", and so Argo CD), empty always means
+# founders: see docs/operating/kubernetes.md.
 nodes: ""
 
 clusterName: dure
-# N: copies of each row.
+# N, the replication factor.
 replicas: 3
-# Settings of the nodes, as in their configuration file (docs/reference/settings.md): policy, storage, limits, http, tls, ...
+# Node settings, as in the configuration file (docs/reference/settings.md): policy, storage, limits, http, tls, ...
 # Under "helm upgrade --reuse-values", null does not remove a setting: give it the value that you want.
 config:
   storage:
-    engine: classic-level
+    # disk or memory. classic-level is an alias of disk, and the only name for it in images before 0.3.0.
+    engine: disk
     durability: always
 
 # A secret that holds the password of the cluster; none if the name is empty.
@@ -35,7 +35,7 @@ password:
   secretKey: password
 
 # TLS between nodes: a secret with a CA certificate and its key, with which each node signs its own certificate
-# (docs/operating/kubernetes.md makes one). Without it nodes speak plain text: let nobody else reach their peer port.
+# (docs/operating/kubernetes.md creates one). Without it peer traffic is plain text: restrict access to the peer port.
 peers:
   secretName: ""
   # The keys of that secret; tls.crt and tls.key in one from cert-manager.
@@ -43,7 +43,7 @@ peers:
     certificate: authority.crt
     key: authority.key
 
-# TLS for Redis and HTTP clients: a secret with tls.crt, tls.key and ca.crt, as cert-manager makes it. It is mounted at
+# TLS for Redis and HTTP clients: a secret with tls.crt, tls.key and ca.crt, as cert-manager creates it. It is mounted at
 # /etc/dure-tls. Plain text is accepted too, until config.tls.required is true; only then is ca.crt needed.
 tls:
   secretName: ""
@@ -53,14 +53,14 @@ ports:
   peer: 7371
   http: 8371
 
-# Names by which HTTP clients call the nodes, beside those of the services.
+# Host names that HTTP clients may use, in addition to those of the services.
 httpHosts: []
 
-# What a node fails together with.
+# The failure domain of a node.
 zone:
   # Take it from the pod's label topology.kubernetes.io/zone. Kubernetes copies it from the machine from 1.35 on (and
   # with the feature gate PodTopologyLabelsAdmission from 1.33). Without that label the zone is "default".
-  # The zones of founders would have to be known beforehand: it takes founders: 1.
+  # Requires founders: 1, because several bootstrap nodes would have to know their zones in advance.
   fromPodLabel: false
 # Spread pods over zones and machines: "required" leaves a pod pending where that is not possible.
 spread:
@@ -68,23 +68,23 @@ spread:
   machines: preferred
 
 persistence:
-  # false: the data live and die with the pod.
+  # false: the data is lost when the pod is deleted.
   enabled: true
   size: 10Gi
-  # The default class of the cluster if left empty.
+  # Empty: the cluster's default storage class.
   storageClass: ""
   # Fixed at installation. [ReadWriteOncePod] keeps a second pod off the volume, and needs a CSI driver. Empty: the mode
   # of the installed release, or else ReadWriteOnce.
   accessModes: []
-  # What becomes of the volume of a pod that was taken away. Retain: it waits for the next pod of that name, and is
-  # emptied then if its node had left. Delete saves the disk, and loses what a pod held that was ended before it left.
+  # What happens to a pod's volume on scale-in. Retain: the next pod of that name reuses it, and empties it if its node was
+  # decommissioned. Delete: frees the disk, but loses the data of a pod that was killed before decommissioning finished.
   whenScaled: Retain
   whenDeleted: Retain
 
-# Node.js takes up to half of the memory limit for its heap. Beside that there must be room for what storage keeps in
-# memory (config.storage: cacheBytes, hotBytesMax, and six times writeBufferBytes: five commit logs and the one being
-# flushed), for client buffers (config.limits.bufferedBytesMax), and 300Mi for the program, its storage thread and the
-# preStop hook. Indexes and filters add about 6 bytes a row.
+# Node.js uses up to half of the memory limit for its heap. The rest must have room for the storage engine
+# (config.storage: cacheBytes, hotBytesMax, and six times writeBufferBytes: five memtables and the one being
+# flushed), for client buffers (config.limits.bufferedBytesMax), and 300Mi for the process, its storage thread and the
+# preStop hook. Indexes and filters add about 6 bytes per row.
 resources:
   requests:
     cpu: "1"
@@ -92,18 +92,18 @@ resources:
   limits:
     memory: 1792Mi
 
-# Before a pod ends it drains, or leaves the cluster if there are to be fewer pods.
+# Before a pod stops it drains or, on scale-in, decommissions its node.
 stop:
-  # Ask the API server whether this pod is one too many. Needs the service account.
+  # Ask the API server whether this pod is being scaled in. Needs the service account.
   leaveWhenScaledDown: true
-  # A pod that stays a member serves on for so long while its health says that it ends: until everybody knows.
+  # A pod that remains a member keeps serving for this long while its readiness check fails, so that clients can move.
   drainGrace: 5s
-  # A node that leaves gives away all it holds, and several leave one after the other. This is only the most they get:
+  # A decommissioning node transfers all its data, and nodes are decommissioned one at a time. This is an upper limit:
   # any other stop takes seconds.
   gracePeriodSeconds: 86400
 
 probes:
-  # A node that joins opens its doors when it was taken in: this times startup.periodSeconds is how long that may take.
+  # A joining node opens its listeners once it is admitted, which may take up to failureThreshold times periodSeconds.
   startup:
     periodSeconds: 5
     failureThreshold: 120
@@ -126,23 +126,23 @@ service:
 
 serviceAccount:
   create: true
-  # That of the objects if left empty.
+  # Empty: the name of the other objects.
   name: ""
   annotations: {}
 
 networkPolicy:
   enabled: false
-  # Who may speak to the Redis port and to HTTP, beside the nodes themselves: peers of a NetworkPolicy. Empty: all.
+  # NetworkPolicy peers that may connect to the Redis and HTTP ports, in addition to the nodes. Empty: all.
   clients: []
 
-# Lets the number of pods follow the load (docs/operating/autoscaling.md).
+# Scales the number of pods with the load (docs/operating/autoscaling.md).
 autoscaler:
   enabled: false
-  # Only say what would be done.
+  # Log decisions without acting on them.
   dryRun: false
   # For /health/live, /metrics and /decisions.
   port: 9371
-  # By name as in docs/operating/autoscaling.md. nodesMin must not be less than founders.
+  # Described in docs/operating/autoscaling.md. nodesMin must not be less than founders.
   settings:
     nodesMin: 3
     nodesMax: 9
@@ -155,7 +155,7 @@ autoscaler:
     limits:
       memory: 384Mi
 
-# More volumes for the pods of nodes, and their mounts, as Kubernetes spells them: for files that config names.
+# Additional volumes and mounts for the node pods, in Kubernetes syntax, for files that config refers to.
 extraVolumes: []
 extraVolumeMounts: []
 

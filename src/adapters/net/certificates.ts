@@ -124,7 +124,7 @@ export class Certificates {
       if (message === this.#problem) return;
       this.#problem = message;
       this.#log.write('alarm', 'certificate-refused', {
-        message: `${message}; the certificate of before stays in force`,
+        message: `${message}; the previous certificate stays in use`,
       });
     }
   }
@@ -155,7 +155,7 @@ async function read(files: CertificateFiles): Promise<Certificate> {
   // createSecureContext accepts a key of another type than the certificate's, and then fails every handshake. While both
   // files are replaced, one may be there before the other.
   if (!leaf.checkPrivateKey(privateKeyIn(key, keyFile))) {
-    throw new Error(`the key in ${keyFile} does not go with the certificate in ${certificateFile}`);
+    throw new Error(`the key in ${keyFile} does not match the certificate in ${certificateFile}`);
   }
   const context = {
     cert,
@@ -165,7 +165,7 @@ async function read(files: CertificateFiles): Promise<Certificate> {
   try {
     createSecureContext(context);
   } catch (error) {
-    throw new Error(`OpenSSL refuses the certificate in ${certificateFile}: ${(error as Error).message}`);
+    throw new Error(`OpenSSL rejects the certificate in ${certificateFile}: ${(error as Error).message}`);
   }
   return { ...context, validities, expiresAt: Math.min(...validities.map(({ expiresAt }) => expiresAt)) };
 }

@@ -93,7 +93,7 @@ export class AcceptedConnection {
   /** Drops the connection. A `reason` is logged; without one it goes silently. */
   close(reason?: string): void {
     if (reason !== undefined && !this.#socket.destroyed) {
-      this.#host.log.write('warn', 'pipe-closed', {
+      this.#host.log.write('warn', 'peer-connection-closed', {
         peer: this.peer,
         from: this.#socket.remoteAddress,
         reason,
@@ -117,7 +117,7 @@ export class AcceptedConnection {
     if (this.#isRefused) return;
     this.#heardAt = this.#host.monotonic();
     if (this.#hello === undefined && chunk[0] === TLS_HANDSHAKE_BYTE) {
-      this.close('it speaks TLS, and this node has no certificate to do so');
+      this.close('it uses TLS, and this node has no peer certificate');
       return;
     }
     try {
@@ -143,7 +143,7 @@ export class AcceptedConnection {
   #greet(frame: Uint8Array): void {
     const hello = decodeHandshake(frame);
     if (hello.kind !== 'hello')
-      throw new CodedError('protocol', 'none', `a ${hello.kind} where a hello belongs`);
+      throw new CodedError('protocol', 'none', `expected a hello, received a ${hello.kind}`);
     clearTimeout(this.#timer);
     const reason = this.#host.onHello(this, hello, this.#socket);
     if (reason !== undefined) {

@@ -137,7 +137,7 @@ export class DialledConnection {
 
   /** The peer is to be found at another address: the connection, or the attempt, to the one before is given up. */
   moved(): void {
-    if (this.#state === 'up') this.#lose('the peer has another address', false);
+    if (this.#state === 'up') this.#lose("the peer's address has changed", false);
     this.#failures = 0;
     this.#abandon();
     this.#dial();
@@ -229,10 +229,7 @@ export class DialledConnection {
         splitter.push(chunk);
       } catch (error) {
         if (!(error instanceof CodedError)) throw error;
-        this.#lose(
-          `${target.host}:${target.port} does not answer like a node of Dure: ${error.message}`,
-          true,
-        );
+        this.#lose(`${target.host}:${target.port} does not answer like a Dure node: ${error.message}`, true);
       }
     });
     socket.on('error', (error: NodeJS.ErrnoException) => {
@@ -278,7 +275,7 @@ export class DialledConnection {
       return;
     }
     if (answer.kind !== 'welcome' || answer.nodeId !== peer) {
-      throw new CodedError('protocol', 'none', `an answer to the hello that is no welcome of "${peer}"`);
+      throw new CodedError('protocol', 'none', `the answer to the hello is not a welcome from "${peer}"`);
     }
     clearTimeout(this.#timer);
     this.#bootIdOfPeer = answer.bootId;
@@ -327,7 +324,7 @@ export class DialledConnection {
 }
 
 const hungUpWords =
-  'the peer hung up before it spoke TLS: it was ended, or has no certificate for other nodes';
+  'the peer closed the connection before the TLS handshake: it was stopped, or has no peer certificate';
 
 function wordsOf(error: NodeJS.ErrnoException, target: DialTarget): string {
   switch (error.code) {

@@ -40,8 +40,8 @@ const peerProtocol = 'dure';
 const patienceMs = 5000;
 
 const faults: Readonly<Record<string, string>> = {
-  CERT_NOT_YET_VALID: 'is not valid yet: the clock of one of the two is wrong',
-  INVALID_PURPOSE: 'is not made for both ends of a connection (serverAuth and clientAuth)',
+  CERT_NOT_YET_VALID: 'is not valid yet: the clock of one of the two nodes is wrong',
+  INVALID_PURPOSE: 'is not valid for both ends of a connection (serverAuth and clientAuth)',
 };
 
 export class PeerTls {
@@ -131,18 +131,18 @@ export class PeerTls {
 
   /** @returns why whoever is at the other end has not proved to be this node, in words that go on from its name */
   faultOf(socket: Socket, nodeId: string): string | undefined {
-    if (!(socket instanceof TLSSocket)) return 'speaks plain text, and nodes have to use TLS here';
+    if (!(socket instanceof TLSSocket)) return 'uses plain text, and this node requires TLS';
     const certificate = socket.getPeerX509Certificate();
-    if (certificate === undefined) return 'shows no certificate';
+    if (certificate === undefined) return 'presents no certificate';
     if (!socket.authorized) {
       const code = String(socket.authorizationError);
       if (code === 'CERT_HAS_EXPIRED')
-        return `shows a certificate that ${this.#expiryFault(expiryOf(certificate))}`;
-      return `shows a certificate that ${faults[code] ?? `the authority of this cluster did not sign (${code})`}`;
+        return `presents a certificate that ${this.#expiryFault(expiryOf(certificate))}`;
+      return `presents a certificate that ${faults[code] ?? `this cluster's CA did not sign (${code})`}`;
     }
     const names = namesIn(certificate.subjectAltName);
     if (names.includes(nodeId)) return undefined;
-    return `shows the certificate of ${names.length === 0 ? 'nobody' : names.map((name) => `"${name}"`).join(', ')}`;
+    return `presents the certificate of ${names.length === 0 ? 'nobody' : names.map((name) => `"${name}"`).join(', ')}`;
   }
 
   /** OpenSSL gives one code for any expired certificate on the path. @param expiresAt of the peer's own certificate */

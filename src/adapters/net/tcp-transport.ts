@@ -44,7 +44,7 @@ const withoutHelloMax = 256;
 /** Nodes whose last refusal is remembered, so that the same is not told at each of their attempts. */
 const refusedMax = 64;
 
-const unprovenMeaning = 'it is taken because "insecure" is set; without that it would be refused';
+const unprovenMeaning = 'it is accepted only because "insecure" is set';
 
 const byEvents: ReadFrom = (socket, take) => socket.on('data', take);
 
@@ -270,10 +270,10 @@ export class TcpTransport implements Transport {
     const { tls, log } = this.#options;
     const fault = tls?.faultOf(socket, nodeId);
     if (fault === undefined) this.#unproven.delete(nodeId);
-    else if (tls!.isRequired) return `no proof: who says to be "${nodeId}" ${fault}`;
+    else if (tls!.isRequired) return `no proof: the peer claiming to be "${nodeId}" ${fault}`;
     else if (this.#unproven.get(nodeId) !== fault && this.#identity.memberIds.has(nodeId)) {
       this.#unproven.set(nodeId, fault);
-      log.write('warn', 'peer-unproven', {
+      log.write('warn', 'peer-unauthenticated', {
         peer: nodeId,
         reason: `${nodeId} ${fault}`,
         meaning: unprovenMeaning,
@@ -293,7 +293,7 @@ export class TcpTransport implements Transport {
       // A restarted peer lost its old connection; one that still talks is somebody else.
       if (older.bootId !== hello.bootId && silenceMs < aliveMs) {
         return (
-          `duplicate id: another process that calls itself "${peer}" is connected and was heard ` +
+          `duplicate id: another process with the ID "${peer}" is connected and was active ` +
           `${Math.round(silenceMs)} ms ago; give each node its own nodeId`
         );
       }

@@ -100,7 +100,7 @@ export class ThreadWorker implements JobWorker {
     thread.on('exit', (code) => {
       if (this.#thread !== thread) return;
       this.#thread = undefined;
-      this.#failed(reason ?? `the thread ended with code ${code}`);
+      this.#failed(reason ?? `the thread exited with code ${code}`);
       this.#heard({ kind: 'abandoned' });
     });
   }
@@ -119,8 +119,9 @@ export class ThreadWorker implements JobWorker {
     this.#options.log.write('warn', 'storage-worker-failed', {
       error,
       meaning:
-        'the thread that flushes, merges and cleans could not be started, or died. No data is lost: the main thread ' +
-        'does that work from now on, so writes are slower. Remove the cause and restart the node to have it back',
+        'the background thread for memtable flushes, compaction and value-log garbage collection could not ' +
+        'be started, or died. No data is lost: the main thread does that work from now on, so writes are ' +
+        'slower. Fix the cause and restart the node',
     });
   }
 

@@ -49,8 +49,9 @@ export async function runAutoscale(
   }
   if (statefulSet === '' && !dryRun) {
     complain.write(
-      'dure: who makes nodes? Name a StatefulSet with --kubernetes NAME, or only look on with --dry-run.\n' +
-        'On this machine, "dure dev --autoscale" makes processes.\n',
+      'dure: no way to create nodes: name a StatefulSet with --kubernetes NAME, or only observe with ' +
+        '--dry-run.\n' +
+        'On this machine, "dure dev --autoscale" starts processes.\n',
     );
     return EXIT.config;
   }
@@ -60,7 +61,7 @@ export async function runAutoscale(
   try {
     provisioner = await provisionerOf(options);
   } catch (error) {
-    complain.write(`dure: Kubernetes cannot be asked: ${(error as Error).message}\n`);
+    complain.write(`dure: the Kubernetes API is not available: ${(error as Error).message}\n`);
     return EXIT.failed;
   }
   const lookout = new Lookout({ seeds, timeoutMs: lookTimeoutMs, login: loginOf(options) });

@@ -42,7 +42,7 @@ export function decisionLine(decision: Decision, { json, dryRun, at }: LineOptio
 export function deedLine({ action, node, error }: Deed, { json, at }: LineOptions): string {
   if (json) return `${JSON.stringify({ time: moment(at), event: 'autoscale-deed', action, node, error })}\n`;
   if (error !== '') return `${moment(at)} ${[action, node].join(' ').trim()} failed: ${error}\n`;
-  const words = { add: 'was asked for', leave: 'was asked to leave', remove: 'was taken away' }[action];
+  const words = { add: 'was requested', leave: 'is being decommissioned', remove: 'was removed' }[action];
   return `${moment(at)} ${node} ${words}\n`;
 }
 

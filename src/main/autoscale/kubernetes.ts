@@ -77,8 +77,8 @@ function configOf(config: KubeConfig): KubeConfig {
   }
   if (isGuess) {
     throw new Error(
-      'nothing says where the API server is: there is no ~/.kube/config, KUBECONFIG names no file, and this is no ' +
-        'pod with a service account',
+      'the address of the API server is unknown: there is no ~/.kube/config, KUBECONFIG names no file, ' +
+        'and this is not a pod with a service account',
     );
   }
   if (config.getCurrentCluster() === null) {
@@ -128,7 +128,7 @@ class StatefulSetProvisioner implements Provisioner {
       if (ordinal === undefined) return now;
       if (ordinal === now - 1) return ordinal;
       throw new Error(
-        `${id} is not the last pod of ${this.name}: ${this.#idOf(now - 1)} would go in its place`,
+        `${id} is not the last pod of ${this.name}: ${this.#idOf(now - 1)} would be deleted instead`,
       );
     });
   }
@@ -194,7 +194,7 @@ function replicasOf({ spec }: V1Scale): number {
   // The API leaves out a zero.
   const replicas = spec?.replicas ?? 0;
   if (!Number.isInteger(replicas) || replicas < 0 || replicas > replicasMax) {
-    throw new Error(`the API server tells ${replicas} replicas`);
+    throw new Error(`the API server reports ${replicas} replicas`);
   }
   return replicas;
 }

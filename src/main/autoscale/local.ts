@@ -42,7 +42,7 @@ export class CrewProvisioner implements Provisioner {
     const hand = this.#crew.hands.find(({ node }) => node.id === id);
     if (hand === undefined) return;
     const isGone = await Promise.race([hand.ended.then(() => true), delay(endMs, false)]);
-    if (!isGone) throw new Error(`the process of ${id} has not ended yet`);
+    if (!isGone) throw new Error(`the process of ${id} has not exited yet`);
   }
 
   /** Without newcomers that ended before they were taken in. Those that were are told from then on by their loss. */

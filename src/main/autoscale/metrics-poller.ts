@@ -111,7 +111,7 @@ async function askOne(address: string, { timeoutMs, login }: LookoutOptions): Pr
     const answer = JSON.parse(topology) as Partial<TopologyAnswer>;
     const { epoch, node, members, moves } = answer;
     if (typeof epoch !== 'number' || typeof node !== 'string' || !Array.isArray(members) || !moves) {
-      throw new Error('it is not a node of Dure, or one of another version');
+      throw new Error('it is not a Dure node, or runs an incompatible version');
     }
     return { topology: answer as TopologyAnswer, reading: readMetrics(metrics), problem: '' };
   } catch (error) {

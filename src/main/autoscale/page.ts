@@ -55,22 +55,26 @@ export class AutoscalePage {
   constructor(options: PageOptions) {
     this.#options = options;
     const registers = [this.#registry];
-    this.#nodes = new Gauge({ name: 'dure_autoscale_nodes', help: 'Members at the last look', registers });
+    this.#nodes = new Gauge({
+      name: 'dure_autoscale_nodes',
+      help: 'Cluster members at the last poll',
+      registers,
+    });
     this.#measures = new Gauge({
       name: 'dure_autoscale_measure',
-      help: 'A measure of a node: its value, its target, their ratio, and the ratio with one node less',
+      help: 'Per-node load signal: its value, its target, their ratio, and the ratio with one node fewer',
       labelNames: ['measure', 'of'],
       registers,
     });
     this.#decisions = new Counter({
       name: 'dure_autoscale_decisions_total',
-      help: 'Looks by what was decided',
+      help: 'Polls, by decision',
       labelNames: ['action'],
       registers,
     });
     this.#deeds = new Counter({
       name: 'dure_autoscale_deeds_total',
-      help: 'What was done: nodes asked for (add), asked to leave, and taken away (remove)',
+      help: 'Scaling actions: nodes requested (add), decommissioned (leave) and deleted (remove)',
       labelNames: ['action', 'outcome'],
       registers,
     });
@@ -126,7 +130,7 @@ export class AutoscalePage {
     } else if (path === '/decisions') {
       const decisions = this.#options.log.entries.map(decisionJson);
       send(response, 200, 'application/json', JSON.stringify({ decisions }));
-    } else send(response, 404, 'text/plain', 'There are /health/live, /metrics and /decisions.\n');
+    } else send(response, 404, 'text/plain', 'Available paths: /health/live, /metrics and /decisions.\n');
   }
 }
 

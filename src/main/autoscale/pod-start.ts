@@ -41,7 +41,7 @@ export async function emptyIfLeft({ id, dataDir }: PodStartOptions, out: Output)
   // A volume may bring a folder that belongs to the system.
   const others = readdirSync(dataDir).filter((name) => name !== 'left' && name !== 'lost+found');
   for (const name of [...others, 'left']) rmSync(join(dataDir, name), { recursive: true, force: true });
-  out.write(`${id} has left the cluster before, and gave away what it held: ${dataDir} was emptied\n`);
+  out.write(`${id} had left the cluster and transferred its data: ${dataDir} was emptied\n`);
   return true;
 }
 

@@ -42,7 +42,7 @@ export async function runPodStop(
     });
     const lookout = new Lookout({ seeds, timeoutMs: lookTimeoutMs, login: loginOf(options) });
     if (await leaveIfExtra(id, provisioner, lookout, (line) => out.write(`${line}\n`))) return 0;
-    out.write(`${id} is one of the pods that ${provisioner.name} is to have: it does not leave\n`);
+    out.write(`${id} is within the desired size of ${provisioner.name}: it does not leave\n`);
   } catch (error) {
     complain.write(`dure: ${(error as Error).message}\n`);
   }
@@ -102,7 +102,7 @@ async function nextStep(
 ): Promise<string> {
   if (phase !== 'steady') {
     const who = change === undefined ? 'a change' : `${change.kind} of ${change.nodes.join(', ')}`;
-    return `${who} is under way`;
+    return `${who} is in progress`;
   }
   try {
     await lookout.leave(id);

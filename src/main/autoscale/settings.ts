@@ -36,38 +36,42 @@ const rows: Readonly<Record<keyof AutoscaleConfig, Row>> = {
   nodesMin: [
     'nodes-min',
     integer(1, nodesMost),
-    'floor: never fewer nodes, nor fewer than copies (replicas)',
+    'minimum number of nodes; never below the replication factor (replicas)',
   ],
-  nodesMax: ['nodes-max', integer(1, nodesMost), 'ceiling: never more nodes'],
+  nodesMax: ['nodes-max', integer(1, nodesMost), 'maximum number of nodes'],
   operationsTarget: [
     'target-operations',
     number(0, 10_000_000, false),
-    'operations a second that a node should coordinate, on average; 0: not looked at',
+    'target operations per second coordinated by a node, on average; 0: ignored',
   ],
   cpuTarget: [
     'target-cpu',
     number(0, 1024, false),
-    'cores that a node should be busy with, on average (0.7: 70 % of one); 0: not looked at',
+    'target CPU use per node in cores, on average (0.7: 70 % of one core); 0: ignored',
   ],
   p99TargetMs: [
     'target-p99',
     duration(0, 3_600_000),
-    '99th percentile of the latency of Redis commands, at the node in the middle; 0: not looked at',
+    'target p99 latency of Redis commands, on the median node; 0: ignored',
   ],
-  diskTargetBytes: [
-    'target-disk',
-    bytes(0),
-    'bytes that a node should store, at the fullest node; 0: not looked at',
-  ],
+  diskTargetBytes: ['target-disk', bytes(0), 'target bytes stored, on the fullest node; 0: ignored'],
   shrinkBelow: [
     'shrink-below',
     number(0.05, 0.95, false),
-    'a node goes if the others would stay below this share of every target',
+    'scale in if the remaining nodes would stay below this fraction of every target',
   ],
-  growAfterMs: ['grow-after', duration(0, waitMsMax), 'a target must be exceeded for so long'],
-  shrinkAfterMs: ['shrink-after', duration(0, waitMsMax), 'a node must have been too many for so long'],
-  coolDownMs: ['cool-down', duration(0, waitMsMax), 'from the end of a change to the next decision'],
-  intervalMs: ['interval', duration(100, 3_600_000), 'between two looks at the cluster'],
+  growAfterMs: [
+    'grow-after',
+    duration(0, waitMsMax),
+    'scale out after a target has been exceeded for this long',
+  ],
+  shrinkAfterMs: [
+    'shrink-after',
+    duration(0, waitMsMax),
+    'scale in after a node has been surplus for this long',
+  ],
+  coolDownMs: ['cool-down', duration(0, waitMsMax), 'cooldown from the end of a change to the next decision'],
+  intervalMs: ['interval', duration(100, 3_600_000), 'interval between polls of the cluster'],
 };
 
 const names = Object.keys(rows) as (keyof AutoscaleConfig)[];
@@ -131,7 +135,7 @@ function readFile(path: string, problems: Problem[]): Readonly<Record<string, un
     const tree: unknown = parse(readFileSync(path, 'utf8')) ?? {};
     if (typeof tree === 'object' && tree !== null && !Array.isArray(tree))
       return tree as Record<string, unknown>;
-    problems.push({ where: path, message: 'expected settings, as "name: value" a line' });
+    problems.push({ where: path, message: 'expected settings, one "name: value" per line' });
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     const words = code === 'ENOENT' ? 'there is no such file' : message.split('\n')[0]!;

@@ -53,7 +53,7 @@ export function situationOf(
   const isGone = ({ id }: Instance): boolean => hasLeft(topology, id) && asked.get(id) !== topology.epoch;
   const left = strangers.find((instance) => instance.removable && isGone(instance));
   if (left !== undefined) {
-    return { ...nothing, underWay: `${left.id} has left and is taken away`, left: left.id, obstacle };
+    return { ...nothing, underWay: `${left.id} has left and is being removed`, left: left.id, obstacle };
   }
   // One that has left and cannot be taken away before another one is no reason to wait.
   const coming = strangers.filter((instance) => !isGone(instance)).map(({ id }) => id);
@@ -85,5 +85,5 @@ function progressWords({ change, epoch }: TopologyAnswer, { topologies }: Sight,
   }
   const far = all === 0 ? '' : `, ${done} of ${all} partitions moved`;
   const waits = waitsFor.size === 0 ? '' : `; it waits for ${[...waitsFor].sort().join(', ')}`;
-  return `, begun ${durationWords(now - Date.parse(change.beganAt))} ago${far}${waits}`;
+  return `, started ${durationWords(now - Date.parse(change.beganAt))} ago${far}${waits}`;
 }

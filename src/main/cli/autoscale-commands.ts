@@ -39,7 +39,7 @@ export function localAutoscaleOf(command: Command): {
   const flags = autoscaleFlagsOf(command);
   if (autoscale !== true && autoscaleDryRun !== true) {
     const given = [...flags.keys(), ...(autoscaleSettings === undefined ? [] : ['autoscale-settings'])];
-    const message = 'means something with --autoscale only';
+    const message = 'requires --autoscale';
     return { autoscale: undefined, problems: given.map((flag) => ({ where: `--${flag}`, message })) };
   }
   const file = String(autoscaleSettings ?? '');
@@ -50,13 +50,16 @@ export function localAutoscaleOf(command: Command): {
 
 export function autoscaleCommand(): Command {
   const command = addSeedOptions(new Command('autoscale'))
-    .description('let a cluster grow and shrink with its load')
-    .option('--through <host:port>', 'the same as --node: a member, at its HTTP port')
-    .option('--kubernetes <name>', 'make nodes by scaling this StatefulSet')
-    .option('--namespace <name>', 'of the StatefulSet; else that of the pod or of the kubeconfig')
-    .option('--dry-run', 'decide and say so, and do nothing')
-    .option('--json', 'JSON lines')
-    .option('--listen <address:port>', 'serve /health/live, /metrics and /decisions there');
+    .description('scale a cluster out and in with its load')
+    .option('--through <host:port>', 'alias of --node: the HTTP address of a member')
+    .option('--kubernetes <name>', 'add and remove nodes by scaling this StatefulSet')
+    .option(
+      '--namespace <name>',
+      'namespace of the StatefulSet (default: that of the pod or of the kubeconfig)',
+    )
+    .option('--dry-run', 'log decisions without acting on them')
+    .option('--json', 'print JSON lines')
+    .option('--listen <address:port>', 'serve /health/live, /metrics and /decisions at this address');
   addAutoscaleSettings(command);
   command.addCommand(podStartCommand(), { hidden: true });
   return command.action(async (options: Given) => {
@@ -84,9 +87,9 @@ export function autoscaleCommand(): Command {
 /** For the chart: the counterpart of `pod-stop`. */
 function podStartCommand(): Command {
   return new Command('pod-start')
-    .description('in a new pod: empty the data directory if its node has left the cluster')
-    .requiredOption('--id <node>', 'this node, which is the name of the pod')
-    .requiredOption('--volume <dir>', 'its data directory')
+    .description('pod start hook: empty the data directory if its node has been decommissioned')
+    .requiredOption('--id <node>', "this node's ID, which is the pod name")
+    .requiredOption('--volume <dir>', "this node's data directory")
     .action(async ({ id, volume }: Given) => {
       const { emptyIfLeft } = await import('../autoscale/pod-start.ts');
       try {
@@ -101,11 +104,11 @@ function podStartCommand(): Command {
 export function podStopCommand(): Command {
   const command = addSeedOptions(new Command('pod-stop'))
     .description(
-      'in a pod that ends: leave the cluster if there are to be fewer pods (exit code 0), else nothing (1)',
+      'pod stop hook: decommission the node if the StatefulSet is scaling in (exit code 0), otherwise do nothing (1)',
     )
-    .requiredOption('--id <node>', 'this node, which is the name of the pod')
-    .requiredOption('--kubernetes <name>', 'the StatefulSet')
-    .option('--namespace <name>', 'of the StatefulSet; else that of the pod');
+    .requiredOption('--id <node>', "this node's ID, which is the pod name")
+    .requiredOption('--kubernetes <name>', 'name of the StatefulSet')
+    .option('--namespace <name>', 'namespace of the StatefulSet (default: that of the pod)');
   return command.action(async (options: Given) => {
     const { runPodStop } = await import('../autoscale/pod-stop.ts');
     const text = (value: string | true | undefined): string => String(value ?? '');

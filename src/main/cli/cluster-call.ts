@@ -70,7 +70,8 @@ export async function askNode<T>(
     text = await wholeText(answer);
   } catch (error) {
     const isRefused = wasNotSent(error);
-    const perhaps = isRefused || call.method === 'GET' ? '' : '; it may have taken the change, or not';
+    const perhaps =
+      isRefused || call.method === 'GET' ? '' : '; the change may or may not have been accepted';
     return {
       problem: `${id} (${address}): ${problemWords(error, timeoutMs)}${perhaps}`,
       mayAskAnother: isRefused,
@@ -87,7 +88,7 @@ export async function askNode<T>(
       call.byHand,
     );
   } catch {
-    return { problem: `${id} (${address}) answered HTTP ${status}, and no JSON`, mayAskAnother: false };
+    return { problem: `${id} (${address}) answered HTTP ${status} without JSON`, mayAskAnother: false };
   }
 }
 
@@ -121,13 +122,13 @@ function refusal(
   const mayAskAnother = outcome !== 'unknown' && retryable === true;
   if (code === 'unauthorized') {
     const problem = isShown
-      ? 'the cluster does not take this password (DURE_PASSWORD, or that of the configuration)'
-      : 'the cluster asks for its password: name its configuration with --config, or set DURE_PASSWORD';
+      ? 'the cluster rejected this password (DURE_PASSWORD, or the one in the configuration)'
+      : 'the cluster requires a password: pass its configuration with --config, or set DURE_PASSWORD';
     return { problem, mayAskAnother: false };
   }
   // Without the data API the page itself is missing, and says so in other words.
   if (status === 404 && (code === undefined || code === 'no-such-page')) {
-    const words = 'does not serve the data API (http.api), or is of an older version';
+    const words = 'does not serve the data API (http.api), or runs an older version';
     const advice = byHand === undefined ? '' : `; ${byHand} at its Redis port does the same`;
     return { problem: `${who} ${words}${advice}`, mayAskAnother: true };
   }

@@ -106,7 +106,7 @@ function seedsOf({ node, config, dataDir, environment }: SeedOptions): readonly 
   if (file === undefined) return [defaultAddress];
   return file.nodes.map(({ id, httpPort }) => {
     if (Number.isInteger(httpPort)) return `127.0.0.1:${httpPort}`;
-    throw new Error(`${join(directory, 'cluster.json')} tells no HTTP port of ${id}`);
+    throw new Error(`${join(directory, 'cluster.json')} has no HTTP port for ${id}`);
   });
 }
 

@@ -74,7 +74,7 @@ export async function runNodeChange(
   // What is so already begins no change, and the last one is another matter.
   const isOld = command.kind !== 'cancel' && phase === 'steady' && change?.id === look.answers[0]?.change?.id;
   if (isOld && !options.json) {
-    streams.out.write(`It is so already; nothing was changed. Epoch ${epoch}.\n`);
+    streams.out.write(`Already in that state; nothing was changed. Epoch ${epoch}.\n`);
     return 0;
   }
   if (options.noWait || isOld) {
@@ -164,7 +164,7 @@ export async function runNodeWatch(
   const latest = found.look.answers[0]!;
   if (latest.phase === 'steady') {
     if (options.json) tellOnce(latest, true, streams.out);
-    else streams.out.write(`No change of the members is under way. Epoch ${latest.epoch}.\n`);
+    else streams.out.write(`No membership change is in progress. Epoch ${latest.epoch}.\n`);
     return 0;
   }
   const { seeds, login } = found;
@@ -229,7 +229,7 @@ async function watch(
       if (now - heardAt > silenceMaxMs) {
         screen.clear();
         complain.write(
-          'dure: no node answers any more; the change goes on when they do: "dure node watch"\n',
+          'dure: no node answers any more; the change resumes when they are back: "dure node watch"\n',
         );
         return 'silent';
       }

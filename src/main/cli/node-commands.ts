@@ -15,11 +15,11 @@ const exitInterrupted = 130;
 const portStep = 1000;
 
 const goesOn =
-  '\nThe change goes on without this command. "dure node watch" looks on again; "dure node cancel" gives it up while it copies.\n';
+  '\nThe change continues without this command. "dure node watch" follows it; "dure node cancel" aborts it while data is being copied.\n';
 
 export function nodeCommand(): Command {
   return new Command('node')
-    .description('take nodes in, let them go, see the members')
+    .description('add, decommission, remove and list nodes')
     .addCommand(listCommand())
     .addCommand(watchCommand())
     .addCommand(tokenCommand())
@@ -33,14 +33,14 @@ export function nodeCommand(): Command {
 }
 
 function seeing(name: string, description: string): Command {
-  return addSeedOptions(new Command(name)).description(description).option('--json', 'for programs');
+  return addSeedOptions(new Command(name)).description(description).option('--json', 'print JSON');
 }
 
 /** A command that changes something, and looks on. */
 function changing(name: string, description: string): Command {
   return seeing(name, description)
-    .option('--plan', 'change nothing: say what would move, and how long that takes')
-    .option('--no-wait', 'end as soon as the change is begun; it goes on by itself');
+    .option('--plan', 'change nothing: print how much data would move, and how long it would take')
+    .option('--no-wait', 'exit once the change has started; it continues in the background');
 }
 
 async function change(command: NodeCommand, options: Given & { wait?: boolean }): Promise<void> {
@@ -60,7 +60,7 @@ async function change(command: NodeCommand, options: Given & { wait?: boolean })
 }
 
 function listCommand(): Command {
-  return seeing('list', 'the members, what each owns, and the change under way').action(
+  return seeing('list', 'list the members, their shares of the data, and any change in progress').action(
     async (options: Given) => {
       endWithReader();
       const { runNodeList } = await import('./membership-change.ts');
@@ -74,7 +74,7 @@ function listCommand(): Command {
 }
 
 function watchCommand(): Command {
-  return seeing('watch', 'look on at the change under way, until it has ended').action(
+  return seeing('watch', 'follow the membership change in progress until it ends').action(
     async (options: Given) => {
       endWithReader();
       const { runNodeWatch } = await import('./membership-change.ts');
@@ -89,11 +89,11 @@ function watchCommand(): Command {
 
 function addMemberOptions(command: Command): Command {
   return command
-    .option('--host <host>', 'what clients and the other nodes dial', '127.0.0.1')
-    .requiredOption('--peer-port <port>', 'its port for the other nodes')
-    .option('--resp-port <port>', 'its port for Redis clients; 0: none (default: the peer port - 1000)')
+    .option('--host <host>', 'address that clients and other nodes connect to', '127.0.0.1')
+    .requiredOption('--peer-port <port>', 'its peer port')
+    .option('--resp-port <port>', 'its Redis port; 0: none (default: the peer port - 1000)')
     .option('--http-port <port>', 'its HTTP port; 0: none (default: the peer port + 1000)')
-    .option('--zone <name>', 'what it fails together with: a host, a rack, a data centre', 'default')
+    .option('--zone <name>', 'its failure domain: a host, a rack, a data centre', 'default')
     .option('--weight <number>', 'its share of the data, relative to the others', '1');
 }
 
@@ -128,9 +128,9 @@ function memberOf(id: string, options: Given): TopologyMember | undefined {
 function tokenCommand(): Command {
   return seeing(
     'token',
-    'let one more node into a cluster whose nodes speak TLS: it is started with --join and this token',
+    'create a join token for a cluster that uses peer TLS; start the new node with --join and this token',
   )
-    .argument('[id]', 'of a member that has no certificate any more; left out, the token is for a newcomer')
+    .argument('[id]', 'ID of a member that has lost its certificate; omit it for a joining node')
     .action(async (id: string | undefined, options: Given) => {
       const { runNodeToken } = await import('./node-token.ts');
       process.exitCode = await runNodeToken({ ...seedOptionsOf(options), id, json: options.json === true });
@@ -138,12 +138,14 @@ function tokenCommand(): Command {
 }
 
 function joinCommand(): Command {
-  return addMemberOptions(changing('join', 'take a node in'))
-    .argument('<id>', 'of the new node')
+  return addMemberOptions(changing('join', 'add a node to the cluster'))
+    .argument('<id>', 'ID of the new node')
     .addHelpText(
       'after',
-      '\n"dure start --join http://HOST:PORT" starts a node that asks to be taken in by itself: then this command is\n' +
-        'not needed. It is for those who want to say first, and start the process (with --join) afterwards.',
+      '\n' +
+        'A node started with "dure start --join http://HOST:PORT" requests to join by itself and does not ' +
+        'need this\n' +
+        'command. Use it to register the node first and start its process (with --join) afterwards.',
     )
     .action(async (id: string, options: Given) => {
       const member = memberOf(id, options);
@@ -152,28 +154,33 @@ function joinCommand(): Command {
 }
 
 function leaveCommand(): Command {
-  return changing('leave', 'let a node go: it gives away what it holds, and its process ends')
-    .argument('<id>', 'of the node')
+  return changing('leave', 'decommission a node: it transfers its data to the others, then its process exits')
+    .argument('<id>', 'node ID')
     .action((id: string, options: Given) => change({ kind: 'leave', id }, options));
 }
 
 const removeWords =
-  'What they held is rebuilt from the other replicas. Their processes must have ended for good: a node that is still\n' +
-  'somewhere, unreached, might go on answering from what it holds.\n';
+  'Their data is rebuilt from the other replicas. Their processes must be stopped permanently: a ' +
+  'node that is\n' +
+  'still running behind a network partition could keep serving stale data.\n';
 const forceWords =
-  '--force goes on although a majority is lost: ONE node decides by itself. Use it once, at one node, when those\n' +
+  '--force proceeds without a majority: ONE node decides alone. Use it once, on one node, and only ' +
+  'if those\n' +
   'members will never come back. Acknowledged writes that only they held are lost.\n';
 
 function removeCommand(): Command {
-  return changing('remove', 'remove nodes that will not come back')
-    .argument('<ids...>', 'of the nodes')
-    .option('--yes', 'do not ask whether they are gone for good')
-    .option('--force', 'most members are lost for good: one survivor decides by itself (read --help first)')
+  return changing('remove', 'remove dead nodes that will not come back')
+    .argument('<ids...>', 'node IDs')
+    .option('--yes', 'do not ask for confirmation')
+    .option(
+      '--force',
+      'a majority of the members is permanently lost: one survivor decides alone (read --help first)',
+    )
     .addHelpText('after', `\n${removeWords}\n${forceWords}`)
     .action(async (ids: string[], options: Given) => {
       const force = options.force === true;
       const words = `${removeWords}${force ? forceWords : ''}`;
-      if (!isAgreed(options) && !(await isConfirmed(words, `Are ${ids.join(', ')} gone for good`))) return;
+      if (!isAgreed(options) && !(await isConfirmed(words, `Are ${ids.join(', ')} permanently gone`))) return;
       await change({ kind: 'remove', ids, force }, options);
     });
 }
@@ -201,24 +208,22 @@ async function isConfirmed(words: string, question: string): Promise<boolean> {
 }
 
 function replaceCommand(): Command {
-  return addMemberOptions(
-    changing('replace', 'give the place of a node that will not come back to a new one'),
-  )
-    .argument('<id>', 'of the node that is gone')
-    .argument('<new-id>', 'of the new node, whose process is started with --join')
-    .option('--yes', 'do not ask whether the node is gone for good')
+  return addMemberOptions(changing('replace', 'replace a dead node with a new one'))
+    .argument('<id>', 'ID of the dead node')
+    .argument('<new-id>', 'ID of the new node, whose process is started with --join')
+    .option('--yes', 'do not ask for confirmation')
     .action(async (id: string, newId: string, options: Given) => {
       const member = memberOf(newId, options);
       if (member === undefined) return;
-      if (!isAgreed(options) && !(await isConfirmed(removeWords, `Is ${id} gone for good`))) return;
+      if (!isAgreed(options) && !(await isConfirmed(removeWords, `Is ${id} permanently gone`))) return;
       await change({ kind: 'replace', id, member }, options);
     });
 }
 
 function weightCommand(): Command {
   return changing('weight', 'change the share of the data that a node holds')
-    .argument('<id>', 'of the node')
-    .argument('<weight>', 'relative to the others: 2 is twice what a node of weight 1 holds')
+    .argument('<id>', 'node ID')
+    .argument('<weight>', 'relative to the others: a node of weight 2 holds twice as much as one of weight 1')
     .action(async (id: string, weight: string, options: Given) => {
       const value = Number(weight);
       if (!/^\d+(\.\d+)?$/.test(weight) || value < 0.001 || value > 1_000_000) {
@@ -231,13 +236,15 @@ function weightCommand(): Command {
 }
 
 function drainCommand(): Command {
-  return seeing('drain', 'stop using a node, before its process is stopped')
-    .argument('<id>', 'of the node')
-    .option('--grace <duration>', 'serve on for so long, while its health says that it is not ready', '0')
+  return seeing('drain', 'drain a node of requests before its process is stopped')
+    .argument('<id>', 'node ID')
+    .option('--grace <duration>', 'keep serving for this long while the readiness check fails', '0')
     .addHelpText(
       'after',
-      '\nA process that gets SIGTERM drains by itself (limits.drainGraceMs). This command is for those who want to\n' +
-        'know when it is done, or to give load balancers time.',
+      '\n' +
+        'A process drains automatically on SIGTERM (limits.drainGraceMs). Use this command to know when ' +
+        'draining\n' +
+        'has finished, or to give load balancers more time.',
     )
     .action(async (id: string, options: Given) => {
       const { runNodeDrain } = await import('./node-drain.ts');
@@ -247,14 +254,15 @@ function drainCommand(): Command {
 }
 
 function cancelCommand(): Command {
-  return changing('cancel', 'give up the change under way, while its data are being copied').action(
-    (options: Given) => change({ kind: 'cancel' }, options),
-  );
+  return changing(
+    'cancel',
+    'cancel the membership change in progress, while its data is still being copied',
+  ).action((options: Given) => change({ kind: 'cancel' }, options));
 }
 
 export function ringCommand(): Command {
-  return seeing('ring', 'a picture of the ring: who owns what, and where a key lives')
-    .argument('[key]', 'shows where it lives')
+  return seeing('ring', 'show the ring: the replicas of each partition, and the location of a key')
+    .argument('[key]', 'show the slot, partition and replicas of this key')
     .action(async (key: string | undefined, options: Given) => {
       endWithReader();
       const { runRing } = await import('./ring.ts');

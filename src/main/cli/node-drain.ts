@@ -42,7 +42,7 @@ export async function runNodeDrain(
   const address = await addressOf(id, seeds, login, complain);
   if (address === undefined) return EXIT.failed;
   if (!json && graceMs > 0) {
-    out.write(`${id} says that it is not ready, and serves on for ${graceMs / 1000} s …\n`);
+    out.write(`${id} reports not ready, and keeps serving for ${graceMs / 1000} s …\n`);
   }
   const reply = await askNode<DrainAnswer>(
     { id, address },
@@ -78,12 +78,12 @@ async function addressOf(
   const member = latest.members.find((each) => each.id === id);
   if (member?.host === undefined || member.httpPort === undefined) {
     const names = latest.members.map((each) => each.id).join(', ');
-    complain.write(`dure: ${id} is no member of ${latest.cluster} (${names})\n`);
+    complain.write(`dure: ${id} is not a member of ${latest.cluster} (${names})\n`);
     return undefined;
   }
   if (member.httpPort === 0) {
     complain.write(
-      `dure: ${id} has no HTTP port: send SIGTERM to its process, which drains before it ends\n`,
+      `dure: ${id} has no HTTP port: send SIGTERM to its process, which drains before it exits\n`,
     );
     return undefined;
   }
@@ -92,9 +92,9 @@ async function addressOf(
 
 function drainedWords({ node, unfinished }: DrainAnswer): string {
   const lines = [
-    `${node} is drained: it takes no requests. Stop its process now (SIGTERM), and start it again.`,
+    `${node} is drained: it accepts no requests. Stop its process now (SIGTERM), and start it again.`,
   ];
   if (unfinished > 0) lines.push(`${unfinished} requests were not answered within two seconds.`);
-  lines.push('It is a member still, and holds its data. To take it out for good: dure node leave.');
+  lines.push('It is still a member and keeps its data. To decommission it: dure node leave.');
   return lines.map((line) => `${line}\n`).join('');
 }

@@ -38,7 +38,7 @@ export async function runNodeToken(
   const minutes = Math.round((Date.parse(expiresAt) - Date.now()) / 60_000);
   const whom = id === undefined ? 'one new node' : id;
   complain.write(
-    `For ${whom}, once, within ${minutes} minutes: dure start --node-id ${id ?? 'NAME'} --host ADDRESS … --join TOKEN\n`,
+    `For ${whom}, single use, valid for ${minutes} minutes: dure start --node-id ${id ?? 'NAME'} --host ADDRESS … --join TOKEN\n`,
   );
   out.write(`${token}\n`);
   return 0;

@@ -24,7 +24,7 @@ export function changeName({
     case 'remove':
       return `removal of ${gone.join(', ') || ids}`;
     case 'weight':
-      return `new weight of ${ids}`;
+      return `weight change of ${ids}`;
     default:
       return `${kind} of ${ids}`;
   }
@@ -34,18 +34,18 @@ export function changeName({
 export function changeLine(answer: TopologyAnswer, sum: MoveSum): string {
   const { phase, change } = answer;
   const name = change === undefined ? 'no change' : changeName(change);
-  if (phase === 'steady') return `${name}: ${change?.cancelled ? 'given up' : 'done'}`;
+  if (phase === 'steady') return `${name}: ${change?.cancelled ? 'cancelled' : 'done'}`;
   if (phase === 'enrol') {
     const { nodes } = change!;
     const isAway = sum.waitsFor.some((id) => nodes.includes(id));
     const others = { ...sum, waitsFor: sum.waitsFor.filter((id) => !nodes.includes(id)) };
-    const far = isAway ? `waits for ${nodes.join(', ')} to start` : `${nodes.join(', ')} is taken in`;
+    const far = isAway ? `waits for ${nodes.join(', ')} to start` : `registering ${nodes.join(', ')}`;
     return `${name} ${bar(0)} · ${far}${waitWords(others)}`;
   }
   if (phase === 'switch')
-    return `${name} ${bar(1)} · all is copied, owners are changing over${waitWords(sum)}`;
+    return `${name} ${bar(1)} · all data copied, switching replica sets${waitWords(sum)}`;
   const { partitions, partitionsDone, bytes, bytesLeft, bytesPerSecond } = sum;
-  if (partitions === 0) return `${name} ${bar(0)} · nothing is fetched yet${waitWords(sum)}`;
+  if (partitions === 0) return `${name} ${bar(0)} · nothing fetched yet${waitWords(sum)}`;
   const share = partitionsDone / partitions;
   const parts = [
     `${Math.floor(share * 100)} %`,
@@ -91,14 +91,15 @@ export function waitAdvice(
   if (waitsFor.length === 0 || phase === 'steady') return '';
   if (phase === 'enrol' && waitsFor.every((id) => change?.nodes.includes(id))) {
     const names = waitsFor.join(', ');
-    return `Nothing is moved before ${names} is there. Start it; or, if it will not come, "dure node cancel".`;
+    return `Rebalancing begins when ${names} is running. Start it, or cancel with "dure node cancel".`;
   }
   const [who, are, it, comes] =
     waitsFor.length === 1 ? [waitsFor[0]!, 'is', 'it', 'it'] : [waitsFor.join(', '), 'are', 'them', 'they'];
-  const cancel = phase === 'switch' ? '' : ', or give the change up with "dure node cancel"';
+  const cancel = phase === 'switch' ? '' : ', or cancel the change with "dure node cancel"';
   return (
-    `${who} ${are} waited for: every member must know of the change. Start ${it} again; or, if ${comes} will never come ` +
-    `back, "dure node remove ${waitsFor.join(' ')}"${cancel}. Clients are served meanwhile.`
+    `${who} ${are} blocking the change, which every member must acknowledge. Start ${it} again; or, if ` +
+    `${comes} will never come back, "dure node remove ${waitsFor.join(' ')}"${cancel}. Clients are ` +
+    'served meanwhile.'
   );
 }
 
@@ -137,7 +138,7 @@ export function endWords(
   const where = `Epoch ${epoch}, ${size}.`;
   switch (changeEnd(watched, answer)) {
     case 'cancelled':
-      return `${name}: given up; who owns what is as it was before. ${where}`;
+      return `${name}: cancelled; the replica sets are unchanged. ${where}`;
     case 'unknown':
       return `${name}: ended, and another change followed: "dure node list" shows the weights. ${where}`;
     default: {
@@ -149,7 +150,7 @@ export function endWords(
 
 /** N as it is wanted, and how many copies there are where there are fewer nodes than that. */
 export function copiesWords(replicas: number, nodes: number): string {
-  return `N=${replicas}${nodes < replicas ? ` (only ${nodes} for want of nodes)` : ''}`;
+  return `N=${replicas}${nodes < replicas ? ` (only ${nodes}: too few nodes)` : ''}`;
 }
 
 /** How many members hold data now. */
@@ -189,6 +190,6 @@ function cellsOf(member: TopologyMemberJson): string[] {
     change(primaries, next?.primaries),
     change(replicas, next?.replicas),
     address,
-    live === false ? 'not reached' : '',
+    live === false ? 'unreachable' : '',
   ];
 }

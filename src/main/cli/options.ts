@@ -4,7 +4,7 @@ import { type Command, Option } from 'commander';
 import type { SeedOptions } from './cluster-seeds.ts';
 
 export const configOption = (): Option =>
-  new Option('-c, --config <file>', 'YAML file with the settings').env('DURE_CONFIG');
+  new Option('-c, --config <file>', 'YAML configuration file').env('DURE_CONFIG');
 
 /** For what only tells: when its reader goes away (`dure status --watch | head`), it is done. */
 export function endWithReader(): void {
@@ -23,16 +23,24 @@ export function addSeedOptions(command: Command): Command {
   return command
     .option(
       '--node <host:port>',
-      'ask this node, at its HTTP port, for the others; https://host:port insists on TLS',
+      'HTTP address of a node from which to discover the others; https://host:port requires TLS',
     )
     .addOption(configOption())
     .addOption(
-      new Option('--user <name>', 'whose rights count; their password is DURE_PASSWORD').env('DURE_USER'),
+      new Option('--user <name>', 'user to authenticate as; the password is read from DURE_PASSWORD').env(
+        'DURE_USER',
+      ),
     )
-    .addOption(tlsOption('authority', 'use HTTPS, and verify the nodes against the authorities in this file'))
+    .addOption(
+      tlsOption('authority', 'use HTTPS, and verify the nodes against the CA certificates in this file'),
+    )
     .addOption(tlsOption('certificate', 'client certificate, for nodes that require one'))
-    .addOption(tlsOption('key', 'the key of the client certificate'))
-    .option('--data-dir <directory>', 'else, the directory of "dure dev"', '.dure');
+    .addOption(tlsOption('key', 'private key of the client certificate'))
+    .option(
+      '--data-dir <directory>',
+      'data directory of "dure dev", used if no node or configuration is given',
+      '.dure',
+    );
 }
 
 export type Given = Record<string, string | true | undefined>;

@@ -102,14 +102,14 @@ export function differencesOf(
       const older = newest.known.changedAt - changedAt;
       const how =
         changedAt === 0
-          ? 'it knows of none'
+          ? 'it has none'
           : older > 0
-            ? `the newest it knows is ${durationWords(older)} older than the newest of ${newest.node}`
-            : `${newest.node} does not know all of its own either`;
+            ? `its newest is ${durationWords(older)} older than the newest on ${newest.node}`
+            : `${newest.node} is also missing some of its changes`;
       return {
         node,
-        what: `${node} does not know all changes of policies (${how})`,
-        action: 'it learns them within seconds of being reached',
+        what: `${node} is missing policy changes (${how})`,
+        action: 'it receives them within seconds of becoming reachable',
       };
     });
   }
@@ -117,8 +117,8 @@ export function differencesOf(
   return [
     {
       node: '',
-      what: 'the nodes go by different policies, for their configurations differ',
-      action: 'write the same policies into all of them, or set those that are wanted by dure policy set',
+      what: 'the nodes use different policies because their configurations differ',
+      action: 'put the same policies in every configuration, or override them with dure policy set',
     },
   ];
 }

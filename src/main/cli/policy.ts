@@ -80,7 +80,7 @@ export async function runPolicyChange(
     out.write(options.json ? `${JSON.stringify({ node: id, ...body })}\n` : changeWords(body));
     return 0;
   }
-  const nobody = ['no node takes requests now: dure status tells why'];
+  const nobody = ['no node is accepting requests: dure status shows why'];
   for (const problem of able.length === 0 ? nobody : taken.problems) complain.write(`dure: ${problem}\n`);
   return EXIT.failed;
 }
@@ -90,13 +90,13 @@ function changeWords({ policy, acknowledged, missed, ...rule }: PolicyChangeAnsw
   const isWhole = prefix === '';
   const whole = db === undefined ? 'keys without a rule of their own' : `keys of database ${db}`;
   const keys = isWhole ? whole : `keys that begin with ${shownPrefix(rule)}`;
-  const what = policy ?? 'As configured again';
+  const what = policy ?? 'Reset to the configured policy';
   const lines = [`${what} for ${keys}, on ${namesOf(acknowledged)}.`];
   if (missed.length > 0) {
     const later =
       missed.length === 1
-        ? 'It goes by what held before until it is reached again, and then learns this by itself'
-        : 'They go by what held before until they are reached again, and then learn this by themselves';
+        ? 'It uses the previous policy until it is reachable again, and then receives the change automatically'
+        : 'They use the previous policy until they are reachable again, and then receive the change automatically';
     lines.push(`Missed: ${namesOf(missed)}. ${later}.`);
   }
   return `${lines.join('\n')}\n`;

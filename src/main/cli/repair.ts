@@ -76,7 +76,7 @@ function conclude(
   screen.end(sum);
   const problems = failures.filter((failure) => failure !== '');
   for (const { id, address, answer, problem } of nodes) {
-    if (answer === undefined) problems.push(`${id} (${address}) was not asked: ${problem}`);
+    if (answer === undefined) problems.push(`${id} (${address}) was skipped: ${problem}`);
   }
   for (const { node, failed, error, failure } of lines) {
     if (failed > 0) problems.push(`${node}: ${plural(failed, 'pair')} not repaired: ${failure || error}`);
@@ -97,7 +97,7 @@ async function follow(
     const body = partition === undefined ? {} : { partition };
     const response = await httpCall(address, '/repair', { method: 'POST', body, login });
     if (response.status === 401)
-      return `${id}: ${hasCredentials(login) ? 'it does not take this password' : 'it asks for the password'}: set DURE_PASSWORD, or name the configuration with --config; nothing was compared`;
+      return `${id}: ${hasCredentials(login) ? 'it rejected this password' : 'it requires a password'}: set DURE_PASSWORD, or pass the configuration with --config; nothing was compared`;
     if (response.status !== 200)
       return `${id}: it answered HTTP ${response.status}: ${await wholeText(response)}`;
     let rest = '';
@@ -154,7 +154,7 @@ export function summaryLine(sum: RepairSum): string {
       : `${countWords(equal)} of ${plural(pairs, 'pair')} of replicas equal`;
   return (
     `${outcome} after ${durationWords(elapsedMs)}: ${plural(rowsDiffering, 'row')} differed, ` +
-    `${countWords(rowsExchanged)} exchanged, ${bytesWords(bytes)} between the nodes`
+    `${countWords(rowsExchanged)} exchanged, ${bytesWords(bytes)} transferred`
   );
 }
 

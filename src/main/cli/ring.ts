@@ -178,7 +178,7 @@ function memberLine(
     `${primaries} primary`,
     ...(weight === 1 ? [] : [`weight ${weight}`]),
     ...(state === 'owning' ? [] : [state]),
-    ...(live === false ? ['not reached'] : []),
+    ...(live === false ? ['unreachable'] : []),
   ];
   return `${paint(mark, id)} ${id.padEnd(idWidth)} ${zone.padEnd(zoneWidth)} ${paint(bar, id)} ${words.join(', ')}`;
 }
@@ -193,10 +193,10 @@ function placeLines(
   const words = (id: string, place: number): string => {
     const member = members.find((each) => each.id === id);
     const where =
-      member === undefined ? 'gone' : `zone ${member.zone}${member.live === false ? ', not reached' : ''}`;
+      member === undefined ? 'gone' : `zone ${member.zone}${member.live === false ? ', unreachable' : ''}`;
     return `  ${place + 1}. ${paint(marks.get(id) ?? ' ', id)} ${id} (${where})${place === 0 ? ': primary' : ''}`;
   };
-  const lines = [`${key} lies in slot ${slot}${tag}, partition ${partition}, at`, ...owners.map(words)];
-  if (ownersNext !== undefined) lines.push('and after the change under way at', ...ownersNext.map(words));
+  const lines = [`${key} is in slot ${slot}${tag}, partition ${partition}, on`, ...owners.map(words)];
+  if (ownersNext !== undefined) lines.push('and after the change in progress on', ...ownersNext.map(words));
   return lines;
 }

@@ -49,7 +49,12 @@ export async function lookAtCluster(
       if (answer === undefined || answer.node === id) {
         return { id, address: look?.address ?? address, answer, problem };
       }
-      return { id, address, answer: undefined, problem: `another node answers there: ${answer.node}` };
+      return {
+        id,
+        address,
+        answer: undefined,
+        problem: `a different node answers at this address: ${answer.node}`,
+      };
     }),
   );
   return { nodes, problems: [] };
@@ -78,13 +83,13 @@ async function ask(address: string, timeoutMs: number, login: Login | undefined)
     if (response.status !== 200) return failed(address, `answered HTTP ${response.status}`);
     const answer = JSON.parse(body) as Partial<StatusAnswer>;
     if (typeof answer.node !== 'string' || !Array.isArray(answer.members)) {
-      return failed(address, 'it is not a node of Dure, or one of another version');
+      return failed(address, 'it is not a Dure node, or runs an incompatible version');
     }
     return { id: answer.node, address, answer: answer as StatusAnswer, problem: '' };
   } catch (error) {
     const isNonsense = error instanceof SyntaxError;
     const problem = isNonsense
-      ? 'it is not a node of Dure: its answer is not JSON'
+      ? 'it is not a Dure node: the response is not JSON'
       : problemWords(error, timeoutMs);
     return failed(address, problem);
   }

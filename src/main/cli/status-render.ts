@@ -65,40 +65,41 @@ const clusterColumns: readonly Column[] = [
   nodeColumn,
   { title: 'ZONE', right: false, worth: 10, cell: ({ zone }) => ({ text: zone, tone: 'plain' }) },
   { title: 'STATE', right: false, worth: 99, cell: stateCell },
-  { title: 'OTHERS SAY', right: false, worth: 90, cell: ({ others }) => opinionCell(others) },
+  { title: 'PEER VIEW', right: false, worth: 90, cell: ({ others }) => opinionCell(others) },
   { title: 'PHI', right: true, worth: 30, cell: ({ others }) => phiCell(others) },
-  { title: 'KEEPS', right: true, worth: 70, cell: keepsCell },
-  { title: 'IS OWED', right: true, worth: 80, cell: ({ others }) => owedCell(others) },
+  { title: 'HINTS HELD', right: true, worth: 70, cell: keepsCell },
+  { title: 'HINTS PENDING', right: true, worth: 80, cell: ({ others }) => owedCell(others) },
   { title: 'LAG', right: true, worth: 85, cell: ({ others }) => lagCell(others) },
   { title: 'REPAIR', right: false, worth: 60, cell: repairCell },
   { title: 'HORIZON', right: true, worth: 40, cell: horizonCell },
-  { title: 'WHOLE', right: false, worth: 75, cell: wholeCell },
+  { title: 'REBUILT', right: false, worth: 75, cell: wholeCell },
   { title: 'P95', right: true, worth: 20, cell: ({ others }) => p95Cell(others) },
   { title: 'STORAGE', right: false, worth: 50, cell: storageCell },
 ];
 
 const clusterLegend =
-  'keeps: rows it holds for members that are away. is owed: rows the others hold for it. lag: age of the oldest ' +
-  'write it is known to lack. horizon: how long ago the traces of deleted keys were last collected.';
+  'hints held: hints this node stores for unavailable members. hints pending: hints other nodes ' +
+  'store for this node. lag: age of the oldest write it is known to be missing. horizon: age of the ' +
+  'tombstone horizon; older tombstones are collected.';
 
 const storageColumns: readonly Column[] = [
   nodeColumn,
   { title: 'STORAGE', right: false, worth: 99, cell: storageCell },
   filesColumn('LIVE', 90, ({ bytesLive }) => bytesWords(bytesLive)),
   filesColumn('DEAD', 80, ({ bytesDead }) => bytesWords(bytesDead)),
-  filesColumn('WRITTEN', 50, ({ bytesWritten, bytesTaken }) =>
+  filesColumn('WRITE AMP', 50, ({ bytesWritten, bytesTaken }) =>
     bytesTaken === 0 ? undefined : `${(bytesWritten / bytesTaken).toFixed(1)} x`,
   ),
-  filesColumn('HITS', 60, ({ gets, getsFromFiles }) =>
+  filesColumn('CACHE HITS', 60, ({ gets, getsFromFiles }) =>
     gets === 0 ? undefined : `${Math.floor((100 * (gets - getsFromFiles)) / gets)} %`,
   ),
   filesColumn('STALLS', 70, ({ stalls }) => countWords(stalls)),
 ];
 
 const storageLegend =
-  'live: keys and values that are there, unpacked. dead: bytes on disk of what was replaced or deleted. Since the ' +
-  'node started, written: bytes to disk for each that it was given; hits: reads that needed no file; stalls: how ' +
-  'often writes were stopped for the disk.';
+  'live: uncompressed size of the current keys and values. dead: disk space of overwritten or ' +
+  'deleted data. Since the node started, write amp: bytes written to disk per byte stored; cache ' +
+  'hits: reads served from memory; stalls: write stalls while waiting for the disk.';
 
 /** @param textOf undefined where there is nothing to tell */
 function filesColumn(
@@ -128,7 +129,7 @@ export function renderCluster(view: ClusterView, options: RenderOptions): string
     lines.push('', ...reasonLines(reason, textWidth, paint));
   }
   if (view.reasons.length > reasonsMax) {
-    lines.push('', `and ${view.reasons.length - reasonsMax} more: dure status --json tells all`);
+    lines.push('', `and ${view.reasons.length - reasonsMax} more: dure status --json lists them all`);
   }
   if (view.advice !== '') lines.push('', ...wrapped(view.advice, textWidth));
   lines.push('', ...wrapped(legend, textWidth).map((line) => paint(line, 'dim')));
@@ -217,7 +218,7 @@ function opinionCell({ voices, down, left, suspect, unreached }: Opinion): Cell 
   if (down > 0) parts.push(`down${of(down)}`);
   if (left > 0) parts.push(`stopped${of(left)}`);
   if (suspect > 0) parts.push(`suspect${of(suspect)}`);
-  if (unreached > 0) parts.push(`unreached${of(unreached)}`);
+  if (unreached > 0) parts.push(`unreachable${of(unreached)}`);
   if (parts.length === 0) return { text: 'alive', tone: 'good' };
   return { text: parts.join(', '), tone: down + left > 0 ? 'bad' : 'warn' };
 }
@@ -267,14 +268,16 @@ function horizonCell({ answer }: NodeView): Cell {
   if (horizon === undefined) return none;
   const { ageMs, held, heldBy } = horizon;
   const text = durationWords(ageMs);
-  return held === 0 ? { text, tone: 'plain' } : { text: `${text}, held by ${heldBy || '?'}`, tone: 'warn' };
+  return held === 0
+    ? { text, tone: 'plain' }
+    : { text: `${text}, blocked by ${heldBy || '?'}`, tone: 'warn' };
 }
 
 function wholeCell({ answer, others }: NodeView): Cell {
   const past = answer?.past;
   if (past === undefined) return others.rebuildingMs > 0 ? { text: 'rebuilding', tone: 'warn' } : none;
   if (past.whole) return { text: 'yes', tone: 'good' };
-  if (past.state === 'asking') return { text: 'asking', tone: 'warn' };
+  if (past.state === 'asking') return { text: 'checking', tone: 'warn' };
   return { text: `rebuilding ${Math.floor(past.progress * 100)} %`, tone: 'warn' };
 }
 
@@ -289,7 +292,7 @@ function storageCell({ answer }: NodeView): Cell {
   const { state, bytesDisk, bytesMemory, durable, rowsDamaged } = storage;
   if (state !== 'ok') return { text: state, tone: 'bad' };
   const size = bytesWords(durable ? bytesDisk : bytesMemory);
-  if (rowsDamaged > 0) return { text: `${size}, ${plural(rowsDamaged, 'bad row')}`, tone: 'warn' };
+  if (rowsDamaged > 0) return { text: `${size}, ${plural(rowsDamaged, 'corrupt row')}`, tone: 'warn' };
   return { text: durable ? size : `${size} in memory`, tone: 'plain' };
 }
 
@@ -297,8 +300,9 @@ function storageCell({ answer }: NodeView): Cell {
 
 const verdictWords: Readonly<Record<ClusterView['verdict'], string>> = {
   well: 'All is well.',
-  degraded: 'Degraded: everything is served; a node or a copy is away, behind, or near a limit.',
-  critical: 'Critical: some requests fail now, or will before long.',
+  degraded:
+    'Degraded: all keys are served, but a node or a replica is unavailable, lagging, or near a limit.',
+  critical: 'Critical: some requests are failing, or will fail soon.',
 };
 const verdictTones: Readonly<Record<ClusterView['verdict'], Tone>> = {
   well: 'good',

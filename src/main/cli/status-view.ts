@@ -119,7 +119,8 @@ function adviceOf(answers: readonly StatusAnswer[]): string {
   const uses = [...found].map(([family, prefix]) => `${commandOfFamily[family]} (${prefix})`);
   return (
     `Locks and unique numbers need policy PC/EC (npx dure policy set ${argument} PC/EC); the keys of ` +
-    `${uses.sort().join(', ')} have another one, under which two clients may both win while nodes fail.`
+    `${uses.sort().join(', ')} have a different policy, under which two clients may both succeed ` +
+    'during a failure.'
   );
 }
 
@@ -194,7 +195,7 @@ function mutual(reasons: readonly SharedReason[]): readonly SharedReason[] {
     const one = result[at]!;
     result[at] = {
       ...one,
-      what: `${one.saidBy[0]} and ${one.subject} do not reach each other; others hear both`,
+      what: `${one.saidBy[0]} and ${one.subject} cannot reach each other; other nodes reach both`,
       saidBy: [...one.saidBy, ...reason.saidBy],
     };
   }
@@ -213,9 +214,9 @@ function policyFindings(answers: readonly StatusAnswer[]): readonly SharedReason
     what,
     meaning:
       node === ''
-        ? 'a request may be served by another consistency at another node; dure policy list shows both'
-        : 'requests that it takes go by the former policies; dure policy list shows which',
-    action: node === '' ? action : `nothing yet: ${action}; if not, look at the network between the nodes`,
+        ? 'the consistency of a request may depend on the node that receives it; dure policy list shows both'
+        : 'requests that it receives use the previous policies; dure policy list shows which',
+    action: node === '' ? action : `nothing yet: ${action}; if not, check the network between the nodes`,
     saidBy: [],
   }));
 }
@@ -229,9 +230,9 @@ function ownFinding({ id, address, answer, problem, others }: NodeView): readonl
         code: 'not-serving',
         severity: 'degraded',
         subject: id,
-        what: `${id} takes no requests: ${answer.fault}`,
+        what: `${id} is not accepting requests: ${answer.fault}`,
         meaning: 'its keys are served by their other replicas meanwhile',
-        action: 'if it was drained, stop it and start it again; else wait a moment, and look at its log',
+        action: 'if it was drained, restart it; otherwise wait a moment, then check its log',
         saidBy: [],
       },
     ];
@@ -246,11 +247,11 @@ function ownFinding({ id, address, answer, problem, others }: NodeView): readonl
       what: `${id} does not answer at ${address}: ${problem}`,
       meaning:
         others.voices === 0
-          ? 'nothing is known of it'
+          ? 'its state is unknown'
           : others.unreached < others.voices
-            ? 'the other nodes hear it, so its data is served; it cannot be looked at from here'
-            : 'the other nodes do not reach it either',
-      action: 'if this goes on, look at its process and log, and at the network from here to its HTTP port',
+            ? 'the other nodes reach it, so its data is served; only its status is unavailable from here'
+            : 'the other nodes cannot reach it either',
+      action: 'if this persists, check its process and log, and the network from here to its HTTP port',
       saidBy: [],
     },
   ];
@@ -261,6 +262,6 @@ function withHints(reason: SharedReason, views: readonly NodeView[]): SharedReas
   if (reason.code !== 'member-down') return reason;
   const rows = views.find(({ id }) => id === reason.subject)?.others.hints ?? 0;
   if (rows === 0) return reason;
-  const waiting = `${plural(rows, 'row waits', 'rows wait')} for it on other nodes`;
+  const waiting = `${plural(rows, 'hint is', 'hints are')} pending for it on other nodes`;
   return { ...reason, meaning: `${reason.meaning}; ${waiting}` };
 }

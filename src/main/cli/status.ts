@@ -96,7 +96,7 @@ function withCommands(view: ClusterView, options: StatusOptions): ClusterView {
   if (directory === undefined) return view;
   const reasons = view.reasons.map((reason) => {
     if (reason.code !== 'member-down') return reason;
-    return { ...reason, action: `${restartCommand(directory, reason.subject)}; it catches up by itself` };
+    return { ...reason, action: `${restartCommand(directory, reason.subject)}; it catches up automatically` };
   });
   return { ...view, reasons };
 }

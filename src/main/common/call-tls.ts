@@ -70,7 +70,7 @@ export async function secureConnection(connecting: Connecting): Promise<TLSSocke
     if (socket.authorized) return socket;
     socket.destroy();
     throw new Error(
-      `the certificate at ${peerAddress} fails verification against the authority of this cluster (${socket.authorizationError})`,
+      `the certificate at ${peerAddress} fails verification against this cluster's CA (${socket.authorizationError})`,
     );
   }
   const needsTls = hasSecret && (isRequired || tls.requiredFor !== undefined);
@@ -109,7 +109,7 @@ async function connectHttps(
   socket.destroy();
   const advice = isMisnamed
     ? `it is not issued for ${host}`
-    : 'name its authority with tls.authorityFile or --tls-authority-file';
+    : 'specify its CA with tls.authorityFile or --tls-authority-file';
   throw new Error(`its certificate fails verification (${code}): ${advice}; no password was sent`);
 }
 
@@ -123,7 +123,9 @@ async function handshake(socket: TLSSocket, signal: AbortSignal | undefined): Pr
     socket.destroy();
     const { code = '' } = error as NodeJS.ErrnoException;
     if (!code.startsWith('ERR_SSL_')) throw error;
-    throw new Error(`the TLS handshake failed (${code}): has the node a certificate (tls.certificateFile)?`);
+    throw new Error(
+      `the TLS handshake failed (${code}): does the node have a certificate (tls.certificateFile)?`,
+    );
   }
 }
 

@@ -143,7 +143,7 @@ const words: Readonly<Record<string, string>> = {
   EAI_AGAIN: 'the host name cannot be looked up now',
   EHOSTUNREACH: 'the host cannot be reached',
   ENETUNREACH: 'the network cannot be reached',
-  ECONNRESET: 'the connection was cut',
+  ECONNRESET: 'the connection was reset',
   [certificateRequired]:
     'it requires a client certificate: name one with --tls-certificate-file and --tls-key-file',
 };

@@ -21,7 +21,7 @@ export function portError(
 ): StartError {
   const address = `${config.bind}:${config.self[which]}`;
   const words: Readonly<Record<string, string>> = {
-    EADDRINUSE: 'is in use by another program; end it, or set another port',
+    EADDRINUSE: 'is in use by another process; stop it, or set another port',
     EACCES: 'may not be used by this user; choose a port above 1023',
     EADDRNOTAVAIL: 'is not an address of this machine; set bind',
     ENOTFOUND: 'is not a host name that is known here; set bind',

@@ -224,7 +224,7 @@ function membersOf(
 /** Whether a node that is to be taken in can be reached by those who take it. */
 function checkJoin({ join = [] }: Partial<RawConfig>, self: MemberConfig, tell: Tell): void {
   if (join.length === 0) return;
-  if (self.peerPort === 0) tell(['join'], 'a node that joins others needs a port for them; set ports.peer');
+  if (self.peerPort === 0) tell(['join'], 'a node that joins a cluster needs a peer port; set ports.peer');
   const own = addressWords(self.host, self.httpPort);
   if (join.every((address) => address === own)) {
     tell(['join'], `expected other members than this node, which is at ${own}`);
@@ -279,7 +279,7 @@ function checkPolicies(
       } else {
         const there = most === 1 ? 'there is 1 member' : `there are ${most} members`;
         warnings.push(
-          `${where}: ${name} is ${value} and ${there}: until there are more it asks for all of them`,
+          `${where}: ${name} is ${value} and ${there}: until there are more, all of them are required`,
         );
       }
     }
@@ -304,26 +304,29 @@ function checkStorage(values: Partial<RawConfig>, gathered: Gathered, problems: 
   const tell = (path: readonly string[], message: string): void => {
     problems.push({ where: gathered.whereOf(path), message });
   };
-  if (storage?.engine === 'classic-level') {
+  if (storage?.engine === 'disk') {
     if (storage.evictionPolicy !== 'none') {
-      tell(['storage', 'evictionPolicy'], 'only the memory engine evicts; expected none with classic-level');
+      tell(
+        ['storage', 'evictionPolicy'],
+        'only the memory engine evicts; expected none with the disk engine',
+      );
     }
     if (storage.memoryBytesMax !== 0) {
-      tell(['storage', 'memoryBytesMax'], 'only the memory engine has this bound; see storage.hotBytesMax');
+      tell(['storage', 'memoryBytesMax'], 'only the memory engine has this limit; see storage.hotBytesMax');
     }
   }
   if (storage?.engine === 'memory') {
     const { evictionPolicy, memoryBytesMax } = storage;
     if (evictionPolicy !== 'none' && memoryBytesMax === 0) {
-      tell(['storage', 'evictionPolicy'], `${evictionPolicy} needs a bound: set storage.memoryBytesMax too`);
+      tell(['storage', 'evictionPolicy'], `${evictionPolicy} needs a limit: set storage.memoryBytesMax too`);
     }
   }
   if (limits !== undefined) {
     if (limits.silenceMaxMs < 2 * limits.heartbeatIntervalMs) {
       tell(
         ['limits', 'silenceMaxMs'],
-        `expected at least twice limits.heartbeatIntervalMs (${limits.heartbeatIntervalMs} ms), ` +
-          `else one late heartbeat makes a peer dead; found ${limits.silenceMaxMs} ms`,
+        `expected at least twice limits.heartbeatIntervalMs (${limits.heartbeatIntervalMs} ms), otherwise ` +
+          `one late heartbeat marks a peer as down; found ${limits.silenceMaxMs} ms`,
       );
     }
     if (limits.outputBytesSoft > limits.outputBytesHard) {
@@ -339,15 +342,15 @@ function checkHorizons(limits: LimitsConfig, tell: (path: string[], words: strin
   if (horizonMarginMs < requestTimeoutMs + 2 * clockOffsetMaxMs) {
     tell(
       ['limits', 'horizonMarginMs'],
-      'expected at least limits.requestTimeoutMs and twice limits.clockOffsetMaxMs together, ' +
-        `else a write may be refused as too late while it is under way; found ${horizonMarginMs} ms`,
+      'expected at least limits.requestTimeoutMs and twice limits.clockOffsetMaxMs together, otherwise a ' +
+        `write may be rejected as too late while it is in flight; found ${horizonMarginMs} ms`,
     );
   }
   if (horizonAlarmMs < horizonMarginMs + 2 * horizonIntervalMs) {
     tell(
       ['limits', 'horizonAlarmMs'],
-      'expected at least limits.horizonMarginMs and twice limits.horizonIntervalMs together, ' +
-        `else the alarm is always on; found ${horizonAlarmMs} ms`,
+      'expected at least limits.horizonMarginMs and twice limits.horizonIntervalMs together, otherwise ' +
+        `the alarm is always on; found ${horizonAlarmMs} ms`,
     );
   }
 }

@@ -110,12 +110,12 @@ const policy = reader<PolicyWish>((value) => readPolicy(value ?? 'PA/EC'));
 const rule = reader(readRule);
 
 const member = z.strictObject({
-  id: required(NAME, 'name of the node, the same for ever'),
-  host: setting(HOST, '127.0.0.1', 'what clients and peers dial'),
-  respPort: required(PORT_OR_NONE, 'port for Redis clients; 0: it has none'),
-  peerPort: required(PORT, 'port for the other nodes'),
-  httpPort: required(PORT_OR_NONE, 'port for HTTP; 0: it has none'),
-  zone: setting(NAME, 'default', 'what it fails together with: a rack, a host, a data centre'),
+  id: required(NAME, 'node ID; must never change'),
+  host: setting(HOST, '127.0.0.1', 'address that clients and peers connect to'),
+  respPort: required(PORT_OR_NONE, 'Redis port; 0: none'),
+  peerPort: required(PORT, 'peer port'),
+  httpPort: required(PORT_OR_NONE, 'HTTP port; 0: none'),
+  zone: setting(NAME, 'default', 'failure domain: a rack, a host, a data centre'),
   weight: setting(number(0.001, 1_000_000, false), 1, 'its share of the data, relative to the others'),
 });
 
@@ -134,39 +134,39 @@ function list<T extends z.ZodType>(item: T, note: Omit<SettingNote, 'text' | 'fa
 }
 
 const ports = z.strictObject({
-  resp: optional(PORT_OR_NONE, "the member's respPort, else 6371", 'port for Redis clients; 0: none'),
+  resp: optional(PORT_OR_NONE, "the member's respPort, else 6371", 'Redis port; 0: none'),
   peer: optional(
     PORT_OR_NONE,
     "the member's peerPort, else ports.resp + 1000",
-    'port for the other nodes; 0: none, for a node that is alone',
+    'peer port; 0: none, for a single node',
   ),
-  http: optional(PORT_OR_NONE, "the member's httpPort, else ports.resp + 2000", 'port for HTTP; 0: none'),
+  http: optional(PORT_OR_NONE, "the member's httpPort, else ports.resp + 2000", 'HTTP port; 0: none'),
 });
 
 const storage = z.strictObject({
   engine: setting(
-    choice(['classic-level', 'memory']),
-    'classic-level',
-    'where rows are kept: classic-level is the engine on disk, memory keeps nothing',
+    choice(['disk', 'memory'], { 'classic-level': 'disk' }),
+    'disk',
+    'storage engine: disk (an LSM tree; classic-level is an alias) or memory (not persistent)',
   ),
   durability: setting(
     choice(['always', 'interval']),
     'interval',
     'always: fsync before a write is acknowledged; interval: within storage.syncIntervalMs',
   ),
-  syncIntervalMs: setting(duration(10, 60_000), 1000, 'with interval durability, time until fsync'),
-  cacheBytes: setting(bytes(MiB), 64 * MiB, 'disk engine: memory for blocks that were read lately'),
+  syncIntervalMs: setting(duration(10, 60_000), 1000, 'with interval durability, the time between fsyncs'),
+  cacheBytes: setting(bytes(MiB), 64 * MiB, 'disk engine: size of the block cache'),
   writeBufferBytes: setting(
     bytes(MiB, 1024 * MiB),
     32 * MiB,
-    'disk engine: length of a commit log; up to five are in memory while much is written',
+    'disk engine: size of a write-ahead log file and its memtable; up to five are in memory under heavy writes',
   ),
-  hotBytesMax: setting(bytes(0), 64 * MiB, 'disk engine: memory for rows that were read lately; 0 for none'),
-  memoryBytesMax: setting(bytes(0), 0, 'memory engine: bound on its rows; 0 for none'),
+  hotBytesMax: setting(bytes(0), 64 * MiB, 'disk engine: size of the row cache; 0 disables it'),
+  memoryBytesMax: setting(bytes(0), 0, 'memory engine: limit on the size of its rows; 0 for no limit'),
   evictionPolicy: setting(
     choice(['none', 'lru', 'lfu']),
     'none',
-    'memory engine at its bound: refuse writes, or drop rows least recently or least often used',
+    'memory engine at its limit: reject writes, or evict the least recently or least frequently used rows',
   ),
 });
 
@@ -174,88 +174,116 @@ const node = NODE_LIMITS_DEFAULT;
 const door = SERVER_LIMITS_DEFAULT;
 
 const limits = z.strictObject({
-  pairBytesMax: setting(bytes(64, 16 * MiB), node.pairBytesMax, 'key and value of one pair together'),
+  pairBytesMax: setting(
+    bytes(64, 16 * MiB),
+    node.pairBytesMax,
+    'maximum size of a key and its value together',
+  ),
   siblingsMax: setting(
     integer(1),
     node.siblingsMax,
-    'siblings of a key under policy siblings; beyond it writes that add one are refused',
+    'maximum siblings per key under a SIBLINGS policy; writes that would add more are rejected',
   ),
   requestsMax: setting(
     integer(1),
     node.requestsMax,
-    'requests in flight at this node; beyond it they are refused',
+    'maximum in-flight requests on this node; more are rejected',
   ),
-  requestTimeoutMs: setting(duration(1), node.requestTimeoutMs, 'deadline of a request'),
-  clockOffsetMaxMs: setting(duration(1), node.clockOffsetMaxMs, 'rows stamped further ahead are refused'),
-  heartbeatIntervalMs: setting(duration(10), node.heartbeatIntervalMs, 'between heartbeats to a peer'),
-  silenceMaxMs: setting(duration(50), node.silenceMaxMs, 'a peer silent for longer is taken for dead'),
+  requestTimeoutMs: setting(duration(1), node.requestTimeoutMs, 'request timeout'),
+  clockOffsetMaxMs: setting(
+    duration(1),
+    node.clockOffsetMaxMs,
+    'maximum clock skew: rows with timestamps further in the future are rejected',
+  ),
+  heartbeatIntervalMs: setting(
+    duration(10),
+    node.heartbeatIntervalMs,
+    'interval between heartbeats to a peer',
+  ),
+  silenceMaxMs: setting(
+    duration(50),
+    node.silenceMaxMs,
+    'a peer that is silent for longer is considered down',
+  ),
   hedgeShareMax: setting(
     number(0, 1, false),
     node.hedgeShareMax,
-    'extra reads that hedging may cause, as a share',
+    'maximum extra reads caused by hedging, as a fraction of all reads',
   ),
-  hintBytesMax: setting(bytes(64 * KiB), node.hintBytesMax, 'hints kept here for one absent member'),
+  hintBytesMax: setting(
+    bytes(64 * KiB),
+    node.hintBytesMax,
+    'maximum size of the hints this node stores for one unavailable member',
+  ),
   handoffBytesPerSecond: setting(
     bytes(64 * KiB),
     node.handoffBytesPerSecond,
-    'hints are handed over at most so fast, a second',
+    'rate limit of hinted handoff, per second',
   ),
   moveBytesPerSecond: setting(
     bytes(64 * KiB),
     node.moveBytesPerSecond,
-    'rows that move to this node while owners change are fetched at most so fast, a second',
+    'rate limit of the data this node fetches during rebalancing, per second',
   ),
   repairIntervalMs: setting(
     duration(100, 30 * 24 * 3_600_000),
     node.repairIntervalMs,
-    'every partition is compared with its replicas this often',
+    'interval at which anti-entropy compares every partition with its replicas',
   ),
   repairShareMax: setting(
     number(0.001, 1, false),
     node.repairShareMax,
-    'share of a core that comparing replicas may take',
+    'fraction of a core that anti-entropy may use',
   ),
   horizonIntervalMs: setting(
     duration(100, 30 * 24 * 3_600_000),
     node.horizonIntervalMs,
-    'between two attempts to raise a tombstone horizon',
+    'interval between attempts to advance a tombstone horizon',
   ),
   horizonMarginMs: setting(
     duration(1000),
     node.horizonMarginMs,
-    'tombstones younger than this stay; a row that comes later than this is refused',
+    'minimum age before a tombstone is collected; a row that arrives later than this is rejected',
   ),
   horizonAlarmMs: setting(
     duration(1000, 30 * 24 * 3_600_000),
     node.horizonAlarmMs,
-    'a tombstone horizon held for so long raises an alarm',
+    'raise an alarm when a tombstone horizon has been blocked for this long',
   ),
   drainGraceMs: setting(
     duration(0, 600_000),
     0,
-    'a node that is told to stop serves on for so long, while its health says that it is not ready',
+    'after a stop request, keep serving for this long while the readiness check fails',
   ),
   scriptTimeMs: setting(
     duration(1, 10_000),
     SCRIPT_LIMITS_DEFAULT.timeMs,
-    'a script that runs longer is ended and stores nothing; the node serves nobody else meanwhile',
+    'a script that runs longer is aborted and writes nothing; a running script blocks the node',
   ),
   scriptMemoryBytes: setting(
     bytes(16 * MiB, 1024 * MiB),
     SCRIPT_LIMITS_DEFAULT.memoryBytes,
-    'memory that scripts may take',
+    'memory limit for scripts',
   ),
-  clientsMax: setting(integer(1), door.clientsMax, 'Redis clients connected at a time'),
-  idleTimeoutMs: setting(duration(0), door.idleTimeoutMs, 'a client silent for longer is closed; 0: never'),
-  pendingCommandsMax: setting(integer(1), door.pendingCommandsMax, 'commands of one client under way'),
-  outputBytesHard: setting(bytes(64 * KiB), door.outputBytesHard, 'replies a client may leave unread'),
+  clientsMax: setting(integer(1), door.clientsMax, 'maximum concurrent Redis connections'),
+  idleTimeoutMs: setting(
+    duration(0),
+    door.idleTimeoutMs,
+    'close a client connection that is idle for longer; 0: never',
+  ),
+  pendingCommandsMax: setting(integer(1), door.pendingCommandsMax, 'maximum in-flight commands per client'),
+  outputBytesHard: setting(bytes(64 * KiB), door.outputBytesHard, "hard limit on a client's output buffer"),
   outputBytesSoft: setting(
     bytes(64 * KiB),
     door.outputBytesSoft,
-    'the same, if none of them is taken for limits.outputSoftMs',
+    "soft limit on a client's output buffer: applies when the client reads nothing for limits.outputSoftMs",
   ),
   outputSoftMs: setting(duration(0), door.outputSoftMs, 'see limits.outputBytesSoft'),
-  bufferedBytesMax: setting(bytes(MiB), door.bufferedBytesMax, 'queries and replies of all clients together'),
+  bufferedBytesMax: setting(
+    bytes(MiB),
+    door.bufferedBytesMax,
+    'limit on the query and output buffers of all clients together',
+  ),
 });
 
 /** A name as browsers send it, perhaps with `*.` before it. */
@@ -271,7 +299,7 @@ function originOf(word: string): string | undefined {
 }
 
 const http = z.strictObject({
-  api: setting(FLAG, true, 'serve the data API (/v1) beside health, metrics and status'),
+  api: setting(FLAG, true, 'serve the data API (/v1) in addition to health, metrics and status'),
   hosts: setting(
     words(
       'a list of host names without ports, or *.example.com for all names below one',
@@ -279,7 +307,7 @@ const http = z.strictObject({
       hostPatternOf,
     ),
     [],
-    'names by which this node is called, beside localhost, IP addresses and the hosts of the members',
+    "allowed Host names, in addition to localhost, IP addresses and the members' hosts",
   ),
   origins: setting(
     words(
@@ -288,22 +316,22 @@ const http = z.strictObject({
       originOf,
     ),
     [],
-    'other sites whose pages may send requests and read the answers',
+    'origins allowed to make cross-origin (CORS) requests',
   ),
   keepAliveMs: setting(
     duration(1000, 3_600_000),
     KEEP_ALIVE_MS_DEFAULT,
-    'a connection without a request is kept open for so long: longer than a load balancer before it keeps one',
+    'idle timeout of keep-alive connections; set it above that of a load balancer in front',
   ),
 });
 
 const log = z.strictObject({
-  level: setting(choice(['debug', 'info', 'warn', 'error', 'silent']), 'info', 'least level that is written'),
-  format: setting(choice(['auto', 'json', 'pretty']), 'auto', 'auto: pretty in a terminal, else JSON'),
+  level: setting(choice(['debug', 'info', 'warn', 'error', 'silent']), 'info', 'minimum log level'),
+  format: setting(choice(['auto', 'json', 'pretty']), 'auto', 'auto: pretty in a terminal, otherwise JSON'),
   audit: setting(
     choice(['off', 'changes', 'writes', 'all']),
     'changes',
-    'who did what, as lines `audit` of level info: changes of users, policies, members and settings; also writes of keys; also reads',
+    'audit log, as `audit` events at level info: changes to users, policies, members and settings; also key writes; also reads',
   ),
 });
 
@@ -353,27 +381,27 @@ const ruleSchema: ValueSchema = {
 
 /** The settings by name; a section is a group of settings. */
 const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
-  nodeId: setting(NAME, 'n1', 'name of this node, the same for ever'),
-  clusterName: setting(NAME, 'dure', 'nodes of another cluster are refused'),
-  dataDir: setting(TEXT, 'dure-data', 'where this node keeps its data'),
-  host: optional(HOST, "the member's host, else 127.0.0.1", 'what clients and peers dial'),
+  nodeId: setting(NAME, 'n1', 'ID of this node; must never change'),
+  clusterName: setting(NAME, 'dure', 'cluster name; nodes of another cluster are rejected'),
+  dataDir: setting(TEXT, 'dure-data', 'data directory of this node'),
+  host: optional(HOST, "the member's host, else 127.0.0.1", 'address that clients and peers connect to'),
   bind: optional(HOST, 'host', 'address to listen on; 0.0.0.0 for all'),
   ports,
-  zone: optional(NAME, "the member's zone, else default", 'what this node fails together with'),
+  zone: optional(NAME, "the member's zone, else default", 'failure domain of this node'),
   weight: optional(
     number(0.001, 1_000_000, false),
     "the member's weight, else 1",
     'its share of the data, relative to the others',
   ),
   members: list(member, {
-    description: 'every node of the cluster when it is founded, this one included; none: this node alone',
+    description: 'the initial members of the cluster, including this node; none: a single node',
     expected: 'a list of members',
     schema: { type: 'array', items: fieldsSchema(member.shape) },
   }),
   join: setting(
     ADDRESSES,
     [],
-    'HTTP addresses of members, or a token (dure node token): a node that belongs to no cluster yet asks them to take it in',
+    'HTTP addresses of members, or a join token (dure node token): used to join if this node is not yet in a cluster',
   ),
   partitions: setting(
     {
@@ -383,22 +411,18 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
         [...Array(15).keys()].some((power) => 2 ** power === value) ? (value as number) : undefined,
     },
     1024,
-    'partitions of the ring; fixed when the cluster is created',
+    'number of ring partitions; fixed when the cluster is created',
   ),
-  replicas: setting(
-    integer(1, 15),
-    3,
-    'N: copies of each row (as many as there are nodes, if those are fewer)',
-  ),
+  replicas: setting(integer(1, 15), 3, 'N, the replication factor (limited to the number of nodes)'),
   policy: describe(policy, {
-    description: 'where to stand between availability, latency and consistency',
+    description: 'default policy: the trade-off between availability, latency and consistency',
     expected: POLICY_FIELDS,
     text: false,
     schema: policySchema,
     fallback: 'PA/EC',
   }),
   policies: list(rule, {
-    description: 'policies of keys by prefix; the longest that matches applies',
+    description: 'policies by key prefix; the longest matching prefix applies',
     expected: 'a list of {prefix, policy}',
     schema: { type: 'array', items: ruleSchema },
   }),
@@ -411,7 +435,7 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
       write: (value) => (value === '' ? 'none' : value),
     },
     '',
-    'events of keys that clients are told of, until CONFIG SET says otherwise; the same on all nodes',
+    'keyspace notifications to publish, until changed by CONFIG SET; use the same value on all nodes',
   ),
   storage,
   limits,
@@ -420,11 +444,19 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
   peers: PEERS_SECTION as unknown as z.ZodType<PeersConfig>,
   insecure: optional(
     FLAG,
-    'false, but for clusters that began without TLS',
-    'other nodes are taken and dialled in plain text, too; false: by TLS only, on loopback as well',
+    'false, except for clusters created without TLS',
+    'also accept and open plaintext peer connections; false: TLS only, even on loopback',
   ),
-  password: optional(TEXT, 'none: no password', 'what clients must show, by Redis (AUTH) and by HTTP'),
-  passwordFile: optional(TEXT, 'none', 'a file that holds the password, in place of it'),
+  password: optional(
+    TEXT,
+    'none: no password',
+    'password that clients must present, over Redis (AUTH) and HTTP',
+  ),
+  passwordFile: optional(
+    TEXT,
+    'none',
+    'file that contains the password, as an alternative to setting it directly',
+  ),
   protocolVersionMax: setting(
     integer(4, PROTOCOL_VERSION),
     PROTOCOL_VERSION,
@@ -500,7 +532,7 @@ export interface MemberConfig {
 }
 
 export interface StorageConfig {
-  readonly engine: 'classic-level' | 'memory';
+  readonly engine: 'disk' | 'memory';
   readonly durability: 'always' | 'interval';
   readonly syncIntervalMs: number;
   readonly cacheBytes: number;

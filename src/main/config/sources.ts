@@ -74,7 +74,7 @@ export function gather(sources: Sources): Gathered {
     isOverridden: (path) => overridden.has(path),
     whereOf: (path) => {
       const name = path.map((part) => (typeof part === 'number' ? `[${part}]` : `.${part}`)).join('');
-      const shown = name.replace(/^\../, '');
+      const shown = name.replace(/^\./, '');
       const by = overridden.get(String(path[0])) ?? overridden.get(`${path[0]}.${path[1]}`);
       if (by !== undefined) return `${by} (${shown})`;
       const line = file?.lineOf(path);
@@ -106,7 +106,7 @@ function readFile(path: string): FileRead {
   }
   const tree: unknown = document.toJS() ?? {};
   if (typeof tree !== 'object' || tree === null || Array.isArray(tree)) {
-    return unread({ where: path, message: 'expected settings, as "name: value" a line' });
+    return unread({ where: path, message: 'expected settings, one "name: value" per line' });
   }
   const lineOf: Lines = (place) => {
     for (let length = place.length; length > 0; length--) {
@@ -161,7 +161,7 @@ function strangeVariables(environment: Readonly<Record<string, string | undefine
 /** Docker takes the quotes in a file of variables for a part of the value; a password may really have some. */
 function quotedPassword({ DURE_PASSWORD: text }: Readonly<Record<string, string | undefined>>): string[] {
   if (text === undefined || !/^(["']).+\1\s*$/s.test(text)) return [];
-  return ['the quotes around DURE_PASSWORD belong to the password; leave them out if they are not meant to'];
+  return ['the quotes around DURE_PASSWORD are part of the password; remove them if that is not intended'];
 }
 
 /** `; did you mean "engine"?`, or nothing when no candidate is near. */

@@ -63,10 +63,10 @@ export function isEmptyValue(value: unknown): boolean {
 
 /** Why a text may not be YAML, where the parser only sees what follows from it. */
 const causes: readonly (readonly [pattern: RegExp, message: string])[] = [
-  [/^ *\t[ \t]*[^\s#]/m, 'the line is indented with a tab; YAML takes only spaces there'],
+  [/^ *\t[ \t]*[^\s#]/m, 'the line is indented with a tab; YAML allows only spaces there'],
   [
     /^[ \u00a0-]*\u00a0|:\u00a0/m,
-    'the line holds a no-break space (U+00A0), as web pages have them; type a space in its place',
+    'the line contains a no-break space (U+00A0), common in text copied from web pages; replace it with a space',
   ],
   [/^ *(?:```|~~~)/m, 'the line belongs to the page that this was copied from; delete it'],
 ];

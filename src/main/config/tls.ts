@@ -23,39 +23,39 @@ export const TLS_SECTION: z.ZodObject = z.strictObject({
   certificateFile: optional(
     TEXT,
     'none: clients cannot use TLS',
-    'certificate of this node for Redis clients and HTTPS, in PEM, with those between it and its authority',
+    "this node's certificate for Redis clients and HTTPS, in PEM, followed by any intermediate certificates",
   ),
-  keyFile: optional(TEXT, 'none', 'the key of the certificate, in PEM'),
+  keyFile: optional(TEXT, 'none', 'private key of the certificate, in PEM'),
   authorityFile: optional(
     TEXT,
-    'the authorities that Node.js trusts',
-    'dure commands and joining nodes verify the HTTPS certificates of members against this file, in PEM',
+    'the CAs that Node.js trusts',
+    'CA file, in PEM, against which dure commands and joining nodes verify the HTTPS certificates of members',
   ),
   clientAuthorityFile: optional(
     TEXT,
     'none: clients need no certificate',
-    'clients that use TLS must show a certificate that one of the authorities in this file signed',
+    'TLS clients must present a certificate signed by a CA in this file',
   ),
-  required: setting(FLAG, false, 'clients of other machines must use TLS'),
+  required: setting(FLAG, false, 'clients on other machines must use TLS'),
 });
 
 export const PEERS_SECTION: z.ZodObject = z.strictObject({
   authorityFile: optional(
     TEXT,
-    'that of the cluster itself, if it has one',
-    'other nodes must show a certificate that the authority in this file signed, in PEM',
+    "the cluster's own CA, if it has one",
+    'peers must present a certificate signed by the CA in this file, in PEM',
   ),
   authorityKeyFile: optional(
     TEXT,
     'none',
-    'the key of the authority, in PEM: with it this node makes and renews its own certificate',
+    'private key of the CA, in PEM: with it this node issues and renews its own certificate',
   ),
   certificateFile: optional(
     TEXT,
-    'one that the cluster makes',
-    'certificate that this node shows other nodes, in PEM: its name (nodeId) is a DNS name in it',
+    'one issued by the cluster',
+    'certificate that this node presents to peers, in PEM; it must contain nodeId as a DNS name',
   ),
-  keyFile: optional(TEXT, 'none', 'the key of that certificate, in PEM'),
+  keyFile: optional(TEXT, 'none', 'private key of that certificate, in PEM'),
 });
 
 /** Where the certificate for clients lies. */
@@ -110,10 +110,10 @@ function checkPeers(
   if (authorityFile !== undefined && isAlone && keyFile === undefined) {
     tell(
       'authorityFile',
-      'this node needs a certificate of that authority: set peers.certificateFile, or peers.authorityKeyFile to let it make one',
+      'this node needs a certificate from that CA: set peers.certificateFile, or peers.authorityKeyFile to let it issue one',
     );
   }
-  const message = 'the certificate of the authority is missing; set peers.authorityFile';
+  const message = 'the CA certificate is missing; set peers.authorityFile';
   if (authorityFile === undefined && authorityKeyFile !== undefined) tell('authorityKeyFile', message);
   else if (authorityFile === undefined && certificateFile !== undefined) tell('certificateFile', message);
 }

@@ -154,14 +154,19 @@ export const ADDRESSES: Kind<readonly string[]> = {
   read: (value) => (value === '' ? undefined : addresses.read(value)),
 };
 
-export function choice<const T extends string>(values: readonly T[]): Kind<T> {
+/** @param aliases former names that are still accepted, with the value each stands for */
+export function choice<const T extends string>(
+  values: readonly T[],
+  aliases: Readonly<Record<string, NoInfer<T>>> = {},
+): Kind<T> {
+  const byName = new Map([...values.map((each) => [each, each] as const), ...Object.entries(aliases)]);
   return {
     expected: `one of ${values.join(', ')}`,
     text: true,
-    schema: { enum: values },
+    schema: { enum: [...byName.keys()] },
     read: (value) => {
       const word = plain(value);
-      return values.find((each) => typeof word === 'string' && each === word.toLowerCase());
+      return typeof word === 'string' ? byName.get(word.toLowerCase()) : undefined;
     },
   };
 }

@@ -96,7 +96,9 @@ export async function runDev(options: DevOptions): Promise<number> {
     release = lockDirectory(dataDir);
   } catch (error) {
     const why =
-      error instanceof LockedError ? 'A cluster runs there already: stop it first, or choose' : 'Choose';
+      error instanceof LockedError
+        ? 'A cluster is already running there: stop it first, or choose'
+        : 'Choose';
     return failed(`${(error as Error).message}. ${why} another --data-dir (and --port).`);
   }
   try {
@@ -155,8 +157,9 @@ function movedWords(
   const before = earlier === undefined ? undefined : portOf(earlier);
   if (before === undefined || before === port || !hasChanged(dataDir, earlier!)) return undefined;
   return (
-    `${dataDir} holds a cluster whose first node is at port ${before}, and --port is ${port}. Nodes have joined or ` +
-    `left it since it was founded, and know each other by their ports: leave --port away, or use another --data-dir.`
+    `${dataDir} holds a cluster whose first node is at port ${before}, and --port is ${port}. Nodes ` +
+    'have joined or left it since it was created, and know each other by their ports: omit --port, or ' +
+    'use another --data-dir.'
   );
 }
 
@@ -207,7 +210,7 @@ async function endEarlier(dataDir: string, { seats }: DevPlan): Promise<void> {
     const data = dataOf(dataDir, id);
     const pid = lockOwner(data);
     if (pid === undefined) return;
-    process.stdout.write(`${id} still runs from before, as process ${pid}: it is ended, and started anew.\n`);
+    process.stdout.write(`${id} is still running from an earlier run, as process ${pid}: restarting it.\n`);
     signalOwner(data, pid, 'SIGTERM');
     const killAt = performance.now() + endPatienceMs;
     while (lockOwner(data) === pid && performance.now() < killAt + endPatienceMs) {
@@ -234,7 +237,7 @@ async function portsTaken({ seats }: DevPlan): Promise<string | undefined> {
   }
   if (taken.length === 0) return undefined;
   const list = taken.sort((a, b) => a - b).join(', ');
-  return `in use by other programs: ${taken.length === 1 ? 'port' : 'ports'} ${list}. Choose another --port, or end them.`;
+  return `in use by other processes: ${taken.length === 1 ? 'port' : 'ports'} ${list}. Choose another --port, or stop them.`;
 }
 
 function isFree(port: number): Promise<boolean> {
@@ -282,7 +285,7 @@ async function runCluster(cluster: Cluster): Promise<number> {
   await Promise.race([stopped, crew.emptied]);
   ending.abort();
   const alive = crew.hands.filter(({ isGone }) => !isGone).length;
-  if (alive === 0) return failed('every node has ended.');
+  if (alive === 0) return failed('every node has exited.');
   process.stdout.write(`Stopping ${alive === 1 ? '1 node' : `${alive} nodes`} ...\n`);
   await crew.stop();
   await scaled;
@@ -325,7 +328,7 @@ function welcome({ dataDir, plan, config }: Cluster, crew: Crew): string {
     `         ${commandOf(['npx', 'dure', 'status', ...whereWords(dataDir)])}`,
     ...(plan.nodes === undefined || plan.nodes === count
       ? []
-      : [`  Next:  it ${plan.nodes > count ? 'grows' : 'shrinks'} to ${plan.nodes}, while it is used`]),
+      : [`Next:  it ${plan.nodes > count ? 'grows' : 'shrinks'} to ${plan.nodes} while serving requests`]),
     '  Stop:  Ctrl-C',
     '',
     '',

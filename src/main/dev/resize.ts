@@ -27,7 +27,7 @@ export interface ResizeOptions {
   readonly out: Output;
 }
 
-type End = 'done' | 'given up';
+type End = 'done' | 'cancelled';
 
 export class Resize {
   readonly #options: ResizeOptions;
@@ -65,26 +65,26 @@ export class Resize {
       crew.settledIn(hand);
       await hand.settled;
     } else if (hand.isGone && !crew.isStopping)
-      out.write(`${id} ended before it was taken in; the cluster is as it was.\n`);
+      out.write(`${id} exited before it had joined; the cluster is unchanged.\n`);
     return end === 'done';
   }
 
   async #leave(hand: Hand): Promise<boolean> {
     const { out } = this.#options;
     const { id } = hand.node;
-    out.write(`${id} leaves, and gives away what it holds.\n`);
+    out.write(`${id} leaves, and transfers its data to the other nodes.\n`);
     const asked = await this.#askToLeave(hand);
     if (asked === undefined) return false;
     const endOf = ({ phase, epoch, members }: TopologyAnswer): End | undefined => {
       if (phase !== 'steady') return undefined;
       if (!members.some((member) => member.id === id)) return 'done';
       // Somebody else may cancel it: then all is as before, in a later epoch.
-      return epoch > asked.epoch ? 'given up' : undefined;
+      return epoch > asked.epoch ? 'cancelled' : undefined;
     };
     const end = await this.#wait(endOf, () => false);
-    if (end === 'given up') {
+    if (end === 'cancelled') {
       out.write(
-        `${id} stays: its leaving was cancelled meanwhile. To let it go after all: dure node leave ${id}\n`,
+        `${id} stays: its decommissioning was cancelled. To decommission it again: dure node leave ${id}\n`,
       );
     }
     if (end !== 'done') return false;
@@ -138,7 +138,7 @@ export class Resize {
       if (answer !== undefined && hasBegun) {
         bytes = Math.max(bytes, sum.bytes);
         this.#tell(`${changeLine(answer, sum)}${isSlow ? advice(answer, answers) : ''}`);
-      } else if (isSlow) this.#tell('The change has not begun yet; the lines of the nodes say why.');
+      } else if (isSlow) this.#tell("The change has not started yet; the nodes' logs say why.");
       await delay(lookEveryMs);
     }
     return undefined;

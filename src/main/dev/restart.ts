@@ -53,7 +53,7 @@ export async function runDevRestart(id: string, dataDir: string): Promise<number
   if (ids.length === 0) return fault(`${dataDir} holds no cluster; "dure dev" starts one.`);
   const foreman = lockOwner(dataDir);
   if (foreman === undefined) {
-    return fault(`no "dure dev" runs on ${dataDir}. Start it: it starts all of its nodes.`);
+    return fault(`no "dure dev" is running on ${dataDir}. Start it: it starts all of its nodes.`);
   }
   if (!ids.includes(id)) return fault(`there is no node ${id} in ${dataDir}; there are ${ids.join(', ')}.`);
   const [request, taken] = [requestOf(dataDir, id), takenOf(dataDir, id)];
@@ -62,13 +62,15 @@ export async function runDevRestart(id: string, dataDir: string): Promise<number
   while (existsSync(request) || existsSync(taken)) {
     if (lockOwner(dataDir) !== foreman || performance.now() > deadline) {
       rmSync(request, { force: true });
-      return fault(`"dure dev" (process ${foreman}) ended, or did not start ${id}: its terminal says why.`);
+      return fault(
+        `"dure dev" (process ${foreman}) exited, or did not start ${id}: see its terminal for the reason.`,
+      );
     }
     await delay(lookMs);
   }
   const pid = lockOwner(dataOf(dataDir, id));
   if (pid === undefined)
-    return fault(`${id} ended before it was ready: the terminal of "dure dev" says why.`);
-  process.stdout.write(`${id} runs again, as process ${pid}.\n`);
+    return fault(`${id} exited before it was ready: see the terminal of "dure dev" for the reason.`);
+  process.stdout.write(`${id} is running again, as process ${pid}.\n`);
   return 0;
 }

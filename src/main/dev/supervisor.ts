@@ -102,7 +102,7 @@ export class Crew {
     const { dataDir, port } = this.#options;
     const seats = this.#hands.map(({ seat }) => seat);
     const seat = nextSeat(dataDir, seats, port);
-    if (seat === undefined) throw new Error('there is no name left for one more node');
+    if (seat === undefined) throw new Error('no node ID is left for another node');
     const hand = this.#start(seat, [...this.hands.map((each) => each.seat), seat], true);
     this.#writeFile();
     return hand;
@@ -241,7 +241,7 @@ export class Crew {
   }
 
   #startAgain(hand: OwnHand, how: string): void {
-    process.stderr.write(`dure: ${hand.node.id}, which joins, ${how}: it is started again\n`);
+    process.stderr.write(`dure: joining node ${hand.node.id} ${how}: restarting it\n`);
     setTimeout(() => {
       if (this.#isStopping) {
         this.#gone(hand, how, true);
@@ -266,7 +266,7 @@ export class Crew {
       // Nobody tells the exit code of a process that somebody else started.
       const ids = this.#members.map(({ node }) => node.id);
       if (departedFrom(dataDir, ids).has(id)) hand.departed = 'removed';
-      this.#gone(hand, 'has ended', false);
+      this.#gone(hand, 'has exited', false);
     }
   }
 
@@ -290,7 +290,7 @@ export class Crew {
       hand.begins(pid, undefined);
       hand.serves();
       this.#writeFile();
-      process.stdout.write(`${id} was started again, as process ${pid}: it ends with the others.\n`);
+      process.stdout.write(`${id} was restarted, as process ${pid}: it stops with the other nodes.\n`);
     }
   }
 
@@ -323,8 +323,8 @@ export class Crew {
     // Where no node is left, this process ends too.
     const restart = others === 0 ? [] : ['or', `  ${restartCommand(dataDir, node.id)}`];
     const words = [
-      `dure: ${node.id} (process ${pid}) ${how}${isReady ? '' : ' before it was ready'}. ` +
-        `${others} of ${this.hands.length} nodes go on. To start it again:`,
+      `dure: ${node.id} (process ${pid}) ${how}${isReady ? '' : ' before it was ready'}. ${others} of ` +
+        `${this.hands.length} nodes are still running. To start it again:`,
       `  ${commandOf(node.argv)}`,
       ...restart,
     ];
@@ -343,11 +343,11 @@ export class Crew {
 }
 
 function endWords(code: number | null, signal: string | null): string {
-  return signal === null ? `ended with exit code ${code}` : `was ended by ${signal}`;
+  return signal === null ? `exited with code ${code}` : `was killed by ${signal}`;
 }
 
 export function removedWords(dataDir: string, id: string): string {
-  return `${id} was removed: its data stay in ${join(dataDir, id)}.`;
+  return `${id} was removed: its data stays in ${join(dataDir, id)}.`;
 }
 
 /** Signals a process that holds the data of a node, if it still does. */

@@ -73,21 +73,17 @@ export class Newcomers {
   makeToken(nodeId?: string): TokenAnswer {
     const { config, security, topology, log } = this.#parts;
     if (security.authority === undefined) {
-      const words = `${config.nodeId} does not hold the key of the authority, and cannot let nodes in; nothing was done`;
+      const words = `${config.nodeId} does not hold the CA key, and cannot admit nodes; nothing was done`;
       throw new CodedError('unavailable', 'fail', words);
     }
     this.#forget();
     if (this.#tokens.size >= tokensMax) {
-      throw new CodedError(
-        'overloaded',
-        'fail',
-        'there are too many tokens that nobody has used; nothing was done',
-      );
+      throw new CodedError('overloaded', 'fail', 'there are too many unused tokens; nothing was done');
     }
     const secret = randomBytes(24).toString('base64url');
     const expiresAt = Date.now() + tokenMs;
     this.#tokens.set(hashOf(secret), { nodeId, expiresAt });
-    log.write('info', 'token-made', { for: nodeId, expiresAt: new Date(expiresAt).toISOString() });
+    log.write('info', 'join-token-created', { for: nodeId, expiresAt: new Date(expiresAt).toISOString() });
     const { self, clusterName: cluster } = config;
     const others = topology().members.filter(({ id }) => id !== self.id);
     const asked = [self, ...others].filter(({ httpPort }) => httpPort > 0).slice(0, addressesMax);
@@ -128,7 +124,7 @@ export class Newcomers {
       answer = { problem: (error as Error).message };
     }
     if ('problem' in answer)
-      log.write('warn', 'newcomer-refused', { newcomer: nodeId, from, reason: answer.problem });
+      log.write('warn', 'join-rejected', { newcomer: nodeId, from, reason: answer.problem });
     else log.write('info', 'certificate-signed', { newcomer: nodeId, from });
     socket.on('error', () => {});
     socket.end(`${JSON.stringify(answer)}\n`);
@@ -136,16 +132,15 @@ export class Newcomers {
 
   /** Says why a request is not signed. A token that is good for it is used up. */
   #refusalOf({ nodeId, secret }: SignRequest, socket: TLSSocket): string | undefined {
-    if (!namePattern.test(String(nodeId))) return 'that is no name for a node';
+    if (!namePattern.test(String(nodeId))) return 'that is not a valid node ID';
     const isMember = this.#parts.topology().has(String(nodeId));
     if (secret === undefined) {
       const fault = this.#parts.security.tls.faultOf(socket, nodeId);
       if (fault !== undefined) return `there is no token, and "${nodeId}" ${fault}`;
-      return isMember ? undefined : `"${nodeId}" is no member any more`;
+      return isMember ? undefined : `"${nodeId}" is no longer a member`;
     }
     const entry = this.#tokens.get(hashOf(String(secret)));
-    if (entry === undefined)
-      return 'nobody knows this token: it has expired, or the node that made it was restarted';
+    if (entry === undefined) return 'unknown token: it has expired, or the node that issued it was restarted';
     if (entry.expiresAt <= Date.now()) return 'the token has expired';
     if (entry.usedBy !== undefined) return `the token was used already, by "${entry.usedBy}"`;
     if (entry.nodeId !== undefined && entry.nodeId !== nodeId)
@@ -159,7 +154,7 @@ export class Newcomers {
 
   async #sign({ nodeId, publicKey }: SignRequest): Promise<SignAnswer | SignRefusal> {
     const { authority } = this.#parts.security;
-    if (authority === undefined) return { problem: 'this member does not hold the key of the authority' };
+    if (authority === undefined) return { problem: 'this member does not hold the CA key' };
     const { signNode } = await import('../../adapters/net/certificate-authority.ts');
     const key = createPublicKey(String(publicKey)).export({ type: 'spki', format: 'pem' }).toString();
     return { certificate: signNode(authority, nodeId, key), authority: authority.cert };

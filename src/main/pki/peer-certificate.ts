@@ -88,7 +88,7 @@ export class PeerCertificate {
     if (!this.tls.isRequired || names.includes(config.nodeId)) return;
     throw new StartError(
       EXIT.config,
-      `The certificate in ${files.certificateFile} lacks the DNS name "${config.nodeId}" (nodeId), so the members would refuse this node. It has not joined.`,
+      `The certificate in ${files.certificateFile} lacks the DNS name "${config.nodeId}" (nodeId), so the members would reject this node. It has not joined.`,
     );
   }
 
@@ -130,7 +130,7 @@ export class PeerCertificate {
       const others = told.members.filter(({ id }) => id !== this.#parts.config.nodeId);
       const member =
         others.find(({ host, httpPort }) => addressWords(host, httpPort) === address) ?? others[0];
-      if (member === undefined) throw new Error('there is no member that could prove it');
+      if (member === undefined) throw new Error('no member is available to authenticate');
       const { id, host, peerPort } = member;
       const socket = this.tls.dial(host, peerPort, NEWCOMER_PROTOCOL);
       const request: TopologyRequest = { topology: true };
@@ -141,7 +141,7 @@ export class PeerCertificate {
         waitMs,
       );
       if (typeof answer.topology === 'string') return decodeTopology(Buffer.from(answer.topology, 'base64'));
-      throw new Error(`${id} does not prove who it is at ${addressWords(host, peerPort)}: ${answer.problem}`);
+      throw new Error(`${id} failed authentication at ${addressWords(host, peerPort)}: ${answer.problem}`);
     };
   }
 
@@ -208,9 +208,7 @@ async function findOwn({ config, files, log }: PeerCertificateParts): Promise<vo
   if (state === 'due') return;
   if (joinToken === undefined) {
     const what =
-      state === 'none'
-        ? 'has no certificate for other nodes'
-        : 'has a certificate that has expired, or is of no use';
+      state === 'none' ? 'has no peer certificate' : 'has a certificate that has expired or is unusable';
     throw new StartError(EXIT.config, `${nodeId} ${what}. ${adviceOf(nodeId)}`);
   }
   const answer = await askByToken(joinToken, { nodeId, publicKey: await publicKeyOf(files) });
@@ -223,7 +221,7 @@ async function findOwn({ config, files, log }: PeerCertificateParts): Promise<vo
 }
 
 function adviceOf(nodeId: string): string {
-  return `Start it with --join and a new token, which "dure node token ${nodeId}" gives where a member runs.`;
+  return `Start it with --join and a new token, from "dure node token ${nodeId}" on a running member.`;
 }
 
 function writeAnswer(files: OwnFiles, { certificate, authority }: SignAnswer): void {

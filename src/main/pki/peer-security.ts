@@ -51,7 +51,7 @@ export async function securePeers(parts: PeerSecurityParts): Promise<PeerCertifi
   if (own !== undefined && !hasDirectory) {
     throw new StartError(
       EXIT.config,
-      'A node without a data directory cannot keep a certificate that it makes: set peers.certificateFile.',
+      'A node without a data directory cannot store a generated certificate: set peers.certificateFile.',
     );
   }
   try {
@@ -77,8 +77,8 @@ async function hasOwn(parts: PeerSecurityParts, files: OwnFiles): Promise<boolea
 }
 
 const plainMeaning =
-  'whoever reaches the port for other nodes can read and write everything; "TLS between nodes" in docs/operating/deployment.md tells how to ' +
-  'change that, and "insecure: true" that it is meant';
+  'anyone who can reach the peer port can read and write all data; see docs/operating/security.md to ' +
+  'enable TLS between nodes, or set "insecure: true" if this is intended';
 
 /** @returns whether there is an authority now. @throws StartError */
 async function withoutCertificate(
@@ -94,10 +94,10 @@ async function withoutCertificate(
   const isOlder = isEmbedded || config.storage.engine === 'memory' || wasUsed(config);
   if (isAlone && hasDirectory && (isAsked || !isOlder)) {
     await foundAuthority(files, config.clusterName);
-    log.write('info', 'authority-made', {
+    log.write('info', 'ca-created', {
       folder: files.authorityKeyFile,
       meaning:
-        'nodes join with a token: dure node token. Keep a copy of this key: without it no more nodes can be let in',
+        'nodes join with a token: dure node token. Back up this key: without it no more nodes can join',
     });
     return true;
   }
@@ -135,12 +135,12 @@ async function isRunning(config: NodeConfig): Promise<boolean> {
 
 function choiceWords({ nodeId, bind, self }: NodeConfig): string {
   return [
-    `${nodeId} is to take other nodes on ${addressWords(bind, self.peerPort)}, and has no certificate to know them by. Choose one:`,
-    '  TLS, with an authority that all founders have: peers.authorityFile and peers.authorityKeyFile. To make one:',
+    `${nodeId} is to accept peer connections on ${addressWords(bind, self.peerPort)}, and has no certificate to authenticate them. Choose one:`,
+    '  TLS, with a CA shared by all bootstrap nodes: peers.authorityFile and peers.authorityKeyFile. To create one:',
     '    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 7300 -subj /CN=dure \\',
     '      -keyout authority.key -out authority.crt',
-    '  TLS, and nothing to copy: found the cluster with one node alone, without members, and let the others join with',
+    '  TLS, with no files to copy: bootstrap the cluster with a single node, without members, and let the others join with',
     '    a token ("dure node token").',
-    '  Plain text, in a network where nobody else is: insecure: true. Whoever reaches this port reads and writes everything.',
+    '  Plain text, on a private network: insecure: true. Anyone who can reach this port can read and write all data.',
   ].join('\n');
 }

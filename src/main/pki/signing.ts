@@ -65,7 +65,7 @@ export async function askByToken(token: JoinToken, request: SignRequest): Promis
     const shown = socket.getPeerX509Certificate()?.publicKey.export({ type: 'spki', format: 'der' });
     return shown !== undefined && keyMark(shown) === token.signerKey
       ? undefined
-      : 'is not the node that made the token, or has another key by now';
+      : 'is not the node that issued the token, or its key has changed';
   };
   return await askToSign(socket, fault, { ...request, secret: token.secret });
 }
@@ -81,7 +81,7 @@ export async function askToSign(
 ): Promise<SignAnswer | SignRefusal> {
   const { certificate, authority, problem } = await askMember<SignAnswer>(socket, fault, request);
   if (certificate !== undefined && authority !== undefined) return { certificate, authority };
-  return { problem: problem ?? 'it answered nonsense' };
+  return { problem: problem ?? 'its response is malformed' };
 }
 
 /** Asks a member for anything: see `askToSign`. What it answers may be anything, too. */
@@ -94,7 +94,7 @@ export async function askMember<T>(
   socket.on('secureConnect', () => {
     const reason = fault();
     if (reason === undefined) socket.write(`${JSON.stringify(request)}\n`);
-    else socket.destroy(new Error(`whoever is there ${reason}`));
+    else socket.destroy(new Error(`the server at that address ${reason}`));
   });
   try {
     const answer: unknown = JSON.parse(await lineFrom(socket, answerMs, answerBytesMax));
@@ -115,14 +115,14 @@ export async function lineFrom(
 ): Promise<string> {
   const { promise, resolve, reject } = Promise.withResolvers<string>();
   let text = '';
-  const timer = setTimeout(() => reject(new Error(`nothing was heard for ${answerMs / 1000} s`)), answerMs);
+  const timer = setTimeout(() => reject(new Error(`no response for ${answerMs / 1000} s`)), answerMs);
   socket.on('error', reject);
   socket.on('close', () => reject(new Error('the connection was closed')));
   socket.on('data', (chunk: Buffer) => {
     text += chunk.toString('latin1');
     const end = text.indexOf('\n');
     if (end >= 0) resolve(text.slice(0, end));
-    else if (text.length > lineBytesMax) reject(new Error('it says too much'));
+    else if (text.length > lineBytesMax) reject(new Error('its response is too long'));
   });
   try {
     return await promise;

@@ -105,12 +105,12 @@ async function hearNews(
   const asked = httpAddresses({ members: members.filter(({ id }) => silent.includes(id)) });
   const { latest } = await askForNews(config, [...asked, ...besides], epoch);
   if (latest === undefined || latest.epoch <= node.topology.epoch) return;
-  log.write('warn', 'topology-heard', { epoch: latest.epoch, before: node.topology.epoch });
+  log.write('warn', 'topology-fetched', { epoch: latest.epoch, before: node.topology.epoch });
   try {
     node.learnTopology(latest);
   } catch (error) {
     // Another cluster of the same name is at that address.
-    log.write('warn', 'topology-not-taken', { reason: String(error) });
+    log.write('warn', 'topology-rejected', { reason: String(error) });
   }
 }
 
@@ -119,6 +119,6 @@ function note(config: NodeConfig, topology: Topology, log: Log): void {
   try {
     noteMembers(config, topology);
   } catch (error) {
-    log.write('warn', 'members-not-noted', { reason: String(error) });
+    log.write('warn', 'members-file-write-failed', { reason: String(error) });
   }
 }

@@ -31,6 +31,9 @@ import type { NodeConfig } from '../config/config.ts';
  */
 export const DATA_FORMAT = 2;
 
+/** How the disk engine is named in a data directory. Release 0.2.0 knows no other name, and must be able to open it. */
+const storedDiskEngine = 'classic-level';
+
 export interface IdentityFile {
   readonly format: number;
   readonly nodeId: string;
@@ -102,7 +105,8 @@ export function identityFaults(
   const faults: string[] = [];
   compare(faults, 'nodeId', found.nodeId, config.nodeId);
   compare(faults, 'clusterName', found.clusterName, config.clusterName);
-  compare(faults, 'storage.engine', found.engine, config.storage.engine);
+  const engine = found.engine === storedDiskEngine ? 'disk' : found.engine;
+  compare(faults, 'storage.engine', engine, config.storage.engine);
   // Who joins is told by the cluster how many there are.
   if (config.join.length === 0) compare(faults, 'partitions', found.partitions, config.partitions);
   return faults;
@@ -146,7 +150,7 @@ export function markIdentity(config: NodeConfig, told: Topology | undefined): vo
   writeIdentity(config, {
     nodeId: config.nodeId,
     clusterName: config.clusterName,
-    engine: config.storage.engine,
+    engine: config.storage.engine === 'disk' ? storedDiskEngine : config.storage.engine,
     partitions: told?.partitionCount ?? config.partitions,
     replicas: told?.read.replicaCount ?? config.replicas,
     members: placedBy(config),

@@ -39,7 +39,7 @@ export class JoinWait {
     this.#since ??= now;
     if (now - this.#since < patienceMs || now - this.#toldAt < againMs) return;
     this.#toldAt = now;
-    this.#log.write('warn', 'join-waits', {
+    this.#log.write('warn', 'join-blocked', {
       waitsFor: waitsFor.join(','),
       phase: topology.phase,
       sinceMs: Math.round(now - this.#since),
@@ -56,6 +56,6 @@ function awaitedOf({ epoch }: Topology, members: readonly MemberView[]): string[
 function actionOf(waitsFor: readonly string[], { phase }: Topology): string {
   const names = waitsFor.join(', ');
   const them = waitsFor.length === 1 ? 'it' : 'they';
-  const cancel = phase === 'switch' ? '' : ', or give the join up with "dure node cancel"';
+  const cancel = phase === 'switch' ? '' : ', or cancel the join with "dure node cancel"';
   return `start ${names} again; if ${them} will not come back, "dure node remove ${waitsFor.join(' ')}"${cancel}`;
 }

@@ -127,13 +127,13 @@ export async function askForLost(
 }
 
 const lostMeaning =
-  'the database of this node is gone, and with it who the members are: it waits for one of them to tell';
+  'this node has lost its database, including the topology: it is waiting for a member to supply it';
 
 function lostWords({ nodeId, dataDir }: NodeConfig, addresses: readonly string[], least: number): string {
   return [
-    `node ${nodeId} was in a cluster whose topology had come to epoch ${least}, and lost its database. No other`,
-    `member told it who belongs to the cluster (asked: ${addresses.join(', ') || 'nobody is known'}).`,
-    'Start the others. If all of them are lost as well and the cluster is to be founded anew, delete',
+    `node ${nodeId} was in a cluster whose topology had reached epoch ${least}, and has lost its database. No other`,
+    `member supplied the current topology (asked: ${addresses.join(', ') || 'no known members'}).`,
+    'Start the other nodes. If all of them are lost as well and the cluster is to be created again, delete',
     `${dataDir}/members.json.`,
   ].join('\n');
 }
@@ -237,14 +237,14 @@ async function askToJoin(config: Asking, address: string, speaks: PeerSpeech): P
       // Nothing that asking again could change: a wrong password, an id or an address that is taken.
       if (answer.status === 401 || problem?.code === 'invalid') {
         const reason = answer.status === 401 ? passwordWords(config) : words;
-        throw new StartError(EXIT.failed, `${address} does not take node ${id} in: ${reason}`);
+        throw new StartError(EXIT.failed, `${address} rejects the join of node ${id}: ${reason}`);
       }
       throw new Refusal(words, others(config, httpAddresses(before)));
     }
   }
   const now = before.has(id) ? before : await topologyOf(config, address);
   if (!now.has(id)) {
-    throw new Refusal('it was taken in, but that was cancelled', others(config, httpAddresses(now)));
+    throw new Refusal('its join was accepted, but then cancelled', others(config, httpAddresses(now)));
   }
   checkAddress(config, now);
   return now;
@@ -252,9 +252,9 @@ async function askToJoin(config: Asking, address: string, speaks: PeerSpeech): P
 
 function evictsWords({ nodeId, storage }: NodeConfig): string {
   return [
-    `node ${nodeId} drops rows to make room (storage.evictionPolicy is ${storage.evictionPolicy}): it could never prove to hold`,
-    'its share of the data, and its join would wait for ever. A cache is founded with all its members; a node that joins',
-    'a cluster has storage.evictionPolicy none.',
+    `node ${nodeId} evicts rows (storage.evictionPolicy is ${storage.evictionPolicy}): it could never prove that it holds`,
+    'its share of the data, and its join would never complete. Create a cache with all its members; a node that joins',
+    'a cluster needs storage.evictionPolicy none.',
   ].join('\n');
 }
 
@@ -270,7 +270,7 @@ function problemIn(text: string): Partial<ProblemBody> | undefined {
 function passwordWords({ password }: NodeConfig): string {
   return password === undefined
     ? 'the cluster has a password; set the same one here (password, or DURE_PASSWORD)'
-    : 'the cluster has another password than this node (password, or DURE_PASSWORD)';
+    : 'the cluster has a different password from this node (password, or DURE_PASSWORD)';
 }
 
 /** What a member knows. @throws Error with words; that of the system; CodedError for what cannot be read */
@@ -283,7 +283,7 @@ async function topologyOf(config: Asking, address: string, timeoutMs: number = a
   }
   const answer = problemIn(text) as Partial<TopologyAnswer> | undefined;
   if (typeof answer?.encoded !== 'string')
-    throw new Error('it is not a node of Dure, or one of another version');
+    throw new Error('it is not a Dure node, or runs an incompatible version');
   if (answer.cluster !== config.clusterName) throw new Stranger(String(answer.cluster));
   const told = decodeTopology(Buffer.from(answer.encoded, 'base64'));
   return config.confirm === undefined ? told : await config.confirm(told, address, timeoutMs);
@@ -310,11 +310,11 @@ function refusedWords(
   stranger: Stranger | undefined,
 ): string {
   return [
-    `node ${config.nodeId} was not taken in:`,
+    `node ${config.nodeId} could not join:`,
     ...problems.map((problem) => `  ${problem}`),
     stranger === undefined
-      ? 'join names HTTP addresses of members that are up. Start this node again when they are.'
-      : `Mend the configuration and start it again: ${strangerAdvice(config, stranger)}.`,
+      ? 'join must list HTTP addresses of running members. Start this node again when they are up.'
+      : `Fix the configuration and start it again: ${strangerAdvice(config, stranger)}.`,
   ].join('\n');
 }
 
@@ -334,7 +334,7 @@ export function checkAddress({ self, nodeId, dataDir }: NodeConfig, topology: To
     [
       `the cluster knows ${nodeId} at another address (epoch ${topology.epoch} of its topology):`,
       ...words,
-      'The address of a member does not change. Put the configuration back; or let the node leave ("dure node',
+      'The address of a member cannot change. Restore the configuration; or decommission the node ("dure node',
       `leave ${nodeId}", while it still runs at its old address) or replace it ("dure node replace ${nodeId}"), and`,
       `join with the new address under another id and with another data directory than ${dataDir}.`,
     ].join('\n'),
@@ -350,19 +350,19 @@ export function topologyWarnings({ self, members, join }: NodeConfig, topology: 
     const advice = field === 'weight' ? '; "dure node weight" changes it' : '';
     warnings.push(
       `${field} of this node is ${self[field]} in the configuration and ${known[field]} in the topology, ` +
-        `which counts${advice}`,
+        `which takes precedence${advice}`,
     );
   }
   const gone = members.filter(({ id }) => !topology.has(id)).map(({ id }) => id);
   if (gone.length > 0 && join.length === 0) {
-    warnings.push(`members names ${gone.join(', ')}: no members any more, or never; the topology counts`);
+    warnings.push(`members lists ${gone.join(', ')}, not in the cluster; the topology takes precedence`);
   }
   const others =
     topology.members.length > 1 && members.every(({ id }) => id === self.id || !topology.has(id));
   if (others && join.length === 0) {
     warnings.push(
-      'the configuration names no other member of the cluster: set join, so that this node, should it lose its disk, ' +
-        'asks the others instead of founding a cluster of its own',
+      'the configuration names no other member of the cluster: set join, so that after a disk loss this ' +
+        'node rejoins instead of creating a cluster of its own',
     );
   }
   return warnings;
@@ -373,9 +373,9 @@ export function notMember({ nodeId, clusterName, dataDir }: NodeConfig, topology
   return new StartError(
     EXIT.notMember,
     [
-      `node ${nodeId} is no member of cluster ${clusterName} any more: it left or was removed before epoch ` +
-        `${topology.epoch} of the topology.`,
-      `What is in ${dataDir} belongs to nobody and was left as it is. It may be deleted; to take part again, the`,
+      `node ${nodeId} is no longer a member of cluster ${clusterName}: it left or was removed before ` +
+        `epoch ${topology.epoch} of the topology.`,
+      `The data in ${dataDir} is no longer used and was left unchanged. It may be deleted; to become a member again, the`,
       'node must join with an empty data directory.',
     ].join('\n'),
   );

@@ -149,7 +149,7 @@ function restoreIdentity(config: NodeConfig, storage: Storage, stored: Topology 
   const faults = identityFaults(config, copy);
   // A node keeps a note of each other member, and none of itself (`src/node/shared/peer-records.ts`).
   if (storage.get(`${META_PREFIX}peer${config.nodeId}`) !== undefined) {
-    faults.push(`nodeId is now "${config.nodeId}", which is another member to the node that wrote this`);
+    faults.push(`nodeId is now "${config.nodeId}", which this data records as a different member`);
   }
   if (faults.length > 0) throw anotherRing(config, faults);
   if (copy === undefined) markIdentity(config, stored);
@@ -157,7 +157,7 @@ function restoreIdentity(config: NodeConfig, storage: Storage, stored: Topology 
   const from = copy === undefined ? 'the configuration' : 'its copy in the database';
   log.write('warn', 'identity-restored', {
     from,
-    meaning: `identity.json in ${config.dataDir} was damaged or gone, as after a power loss; it was written anew from ${from}`,
+    meaning: `identity.json in ${config.dataDir} was damaged or missing, as after a power loss; it was restored from ${from}`,
   });
 }
 
@@ -173,7 +173,7 @@ function laterFormat({ dataDir }: NodeConfig, format: number): StartError {
     [
       `The data in ${dataDir} has format ${format}, and this release, ${VERSION}, knows format ${DATA_FORMAT} and earlier ones:`,
       '  a later release wrote it, and this one would misread it. Nothing was changed.',
-      'Start that release again; or empty this directory, and the other nodes will make this one whole.',
+      'Start that release again; or empty this directory, and the node rebuilds from its peers.',
     ].join('\n'),
   );
 }
@@ -184,8 +184,8 @@ function anotherRing({ dataDir }: NodeConfig, faults: readonly string[]): StartE
     [
       `The data in ${dataDir} was written by another node, or with another ring:`,
       ...faults.map((fault) => `  ${fault}`),
-      'Rows would be looked for where they are not. Put the configuration back, or set another dataDir. A cluster is',
-      'made larger by starting a node with join, and smaller by "dure node leave".',
+      'Keys would map to the wrong nodes. Restore the configuration, or set another dataDir. To add a node to a',
+      'cluster, start it with join; to decommission one, use "dure node leave".',
     ].join('\n'),
   );
 }

@@ -219,7 +219,7 @@ async function assemble(config: NodeConfig, options: NodeProcessOptions, undo: U
   });
   const following = followTopology(asking, node, log, hasDirectory);
   following.departed.then(() => {
-    fault = 'the node is no member of its cluster any more';
+    fault = 'the node is no longer a member of its cluster';
   });
   undo.push(() => following.stop());
   tellReady(config, log, storage.engine, hasDirectory ? dataFormat(config) : undefined);

@@ -130,12 +130,12 @@ export function setAside({ dataDir }: NodeConfig, log: Log, damage: string): voi
   for (const name of LEVELDB_FILES)
     if (names.includes(name)) renameSync(join(dataDir, name), join(keptIn, name));
   syncPath(keptIn);
-  log.write('alarm', 'storage-set-aside', {
+  log.write('alarm', 'storage-quarantined', {
     damage,
     keptIn,
     meaning:
-      'the database could not be used: it is kept, and this node starts empty and is made whole from the ' +
-      'other replicas; delete what was kept when you have looked at it',
+      'the database was unusable and has been moved aside; this node starts empty and rebuilds from the ' +
+      'other replicas; delete the old database after inspecting it',
   });
 }
 
@@ -143,8 +143,8 @@ export function setAside({ dataDir }: NodeConfig, log: Log, damage: string): voi
 export function damageError({ dataDir }: NodeConfig, damage: string): StartError {
   const lines = [
     `${damage}.`,
-    'No other replica holds these rows, so the node does not start with an empty database by itself. You can',
-    `  - put a copy of ${dataDir} back, if there is one;`,
+    'No other replica holds these rows, so the node does not start with an empty database automatically. You can',
+    `  - restore a backup of ${dataDir}, if there is one;`,
     `  - move ${dataDir} away and start empty.`,
   ];
   return new StartError(EXIT.storageLost, lines.join('\n'));
@@ -152,11 +152,11 @@ export function damageError({ dataDir }: NodeConfig, damage: string): StartError
 
 function lossError({ dataDir }: NodeConfig, loss: string): StartError {
   const lines = [
-    `The storage in ${dataDir} has lost data it had promised to keep: ${loss}.`,
-    'A disk, a file system or a power failure did this, or files were changed by hand.',
-    'No other replica holds these rows, so the node does not go on by itself without them. You can',
-    `  - put a copy of ${dataDir} back, if there is one;`,
-    '  - start once with --accept-storage-loss to go on with what is left.',
+    `The storage in ${dataDir} has lost data that it had acknowledged as durable: ${loss}.`,
+    'The cause is a disk, file system or power failure, or files that were changed by hand.',
+    'No other replica holds these rows, so the node does not continue without them automatically. You can',
+    `  - restore a backup of ${dataDir}, if there is one;`,
+    '  - start once with --accept-storage-loss to continue with the remaining data.',
   ];
   return new StartError(EXIT.storageLost, lines.join('\n'));
 }

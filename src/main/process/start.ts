@@ -8,6 +8,7 @@
 
 import { SystemClock } from '../../adapters/clock.ts';
 import { FoldedLog } from '../../adapters/deduplicating-log.ts';
+import { withFormerEventNames } from '../../adapters/former-event-names.ts';
 import { PinoLog } from '../../adapters/pino-log.ts';
 import { callTlsOf } from '../common/call-tls.ts';
 import { EXIT } from '../common/exit-codes.ts';
@@ -76,7 +77,7 @@ export async function runStart(options: StartOptions): Promise<void> {
   node.failed.then((reason) => {
     log.write('alarm', 'storage-failed-exit', {
       reason,
-      meaning: 'this node ends; started again, it checks what it still has and is made whole from its peers',
+      meaning: 'this node exits; after a restart it verifies its data and rebuilds from its peers',
     });
     stop('its storage failed', EXIT.storageFailed);
   });
@@ -109,8 +110,8 @@ function endableStart(): () => void {
 function depart({ kind, epoch }: Departure, { dataDir }: NodeConfig, log: FoldedLog, stop: Stop): void {
   const meaning =
     kind === 'left'
-      ? `this node has left the cluster and gave away what it held; ${dataDir} may be deleted`
-      : `the others go on without this node; ${dataDir} is left as it is, and belongs to nobody any more`;
+      ? `this node has left the cluster and transferred its data; ${dataDir} may be deleted`
+      : `the cluster continues without this node; ${dataDir} is left unchanged and is no longer used`;
   log.write(kind === 'left' ? 'info' : 'alarm', `node-${kind}`, { epoch, meaning });
   // For a parent that would start a node again that ended.
   if (process.connected) process.send?.({ departed: kind });
@@ -128,7 +129,7 @@ async function openLog(config: NodeConfig): Promise<FoldedLog> {
     nodeId: config.nodeId,
     ...(colors === undefined ? {} : { colors: colors !== '0' }),
   });
-  return new FoldedLog(log, new SystemClock());
+  return new FoldedLog(log.isPretty ? log : withFormerEventNames(log), new SystemClock());
 }
 
 /** A bug must not go on: what it left in memory could reach the disk and the peers. */
@@ -153,7 +154,7 @@ function stopOnSignal(node: NodeProcess, log: FoldedLog, maxMs: number): Stop {
     stopping = true;
     log.write('info', 'node-stopping', { reason });
     const timer = setTimeout(() => {
-      log.write('error', 'stop-cut-short', { afterMs: maxMs });
+      log.write('error', 'stop-timed-out', { afterMs: maxMs });
       process.exit(EXIT.failed);
     }, maxMs);
     timer.unref();

@@ -97,16 +97,16 @@ function storageReasons({ node, storage }: Findings, reasons: StatusReason[]): v
     reasons.push(
       reason('critical', 'storage-failed', node, [
         `the storage of ${node} failed: ${storage.failure}`,
-        'it serves nothing any more; the other replicas have its data and go on without it',
-        'look at the disk and the log of this node, replace the disk if need be, and start the node again',
+        'the node has stopped serving; the other replicas hold its data and continue without it',
+        "check this node's disk and log, replace the disk if necessary, and restart the node",
       ]),
     );
   } else if (storage.state === 'full') {
     reasons.push(
       reason('critical', 'storage-full', node, [
         `the storage of ${node} is full`,
-        'it takes no writes, reads go on; writes that need this replica fail',
-        'make room: writes resume by themselves',
+        'the node rejects writes and still serves reads; writes that need this replica fail',
+        'free some disk space: writes resume automatically',
       ]),
     );
   }
@@ -114,9 +114,9 @@ function storageReasons({ node, storage }: Findings, reasons: StatusReason[]): v
 
 function clockReason(node: NodeId): StatusReason {
   return reason('critical', 'clock-doubted', node, [
-    `the clock of ${node} differs from those of most other nodes`,
-    'it takes no writes until they agree, so that none is ordered wrongly',
-    'mend the time synchronization (NTP) of this machine',
+    `the clock of ${node} is skewed against those of most other nodes`,
+    'the node rejects writes until the clocks agree, so that no write is ordered incorrectly',
+    'fix time synchronization (NTP) on this machine',
   ]);
 }
 
@@ -126,7 +126,7 @@ function setBackReason(
 ): StatusReason {
   return reason('critical', 'clock-set-back', node, [
     `the clock of ${node} was set back: it is ${durationWords(byMs)} behind timestamps that are in use`,
-    'it refuses writes, which would lose against older ones; no data is lost',
+    'the node rejects writes, which would be superseded by older ones; no data is lost',
     waitsFor === undefined
       ? 'nothing: the cluster adjusts its timestamps within seconds, and writes resume'
       : `upgrade ${waitsFor}: the cluster adjusts its timestamps when all nodes run this release`,
@@ -135,30 +135,30 @@ function setBackReason(
 
 function overloadReason(node: NodeId): StatusReason {
   return reason('critical', 'overloaded', node, [
-    `${node} refuses requests: it has reached limits.requestsMax, or its storage does not keep up`,
-    'refused requests change nothing and may be retried',
-    'reduce the load or add nodes; look at the latency of the disk',
+    `${node} is rejecting requests: it has reached limits.requestsMax, or its storage cannot keep up`,
+    'rejected requests change nothing and may be retried',
+    'reduce the load or add nodes; check disk latency',
   ]);
 }
 
 function quorumReason({ partitions, past }: Findings, reasons: StatusReason[]): void {
   const { count, withoutQuorum, onStandIns } = partitions;
-  const notReady = past !== undefined && !past.whole ? ', or vouch for what they hold,' : '';
+  const notReady = past !== undefined && !past.whole ? ' and up to date' : '';
   const short = withoutQuorum > 0 ? withoutQuorum : onStandIns;
   if (short === 0) return;
   const share = Math.max(1, Math.round((short / count) * 100));
   const what = `${short} of ${count} partitions (${share} % of the keys)`;
-  const action = 'start the nodes that are down, or mend the network between the nodes';
+  const action = 'start the nodes that are down, or fix the network between the nodes';
   reasons.push(
     withoutQuorum > 0
       ? reason('critical', 'quorum-lost', '', [
-          `too few nodes are reached${notReady} for ${what}`,
+          `too few nodes are reachable${notReady} for ${what}`,
           'requests on those keys that need a quorum fail; no data is lost',
           action,
         ])
       : reason('degraded', 'quorum-on-stand-ins', '', [
-          `too few replicas are reached${notReady} for ${what}, and other nodes stand in for them`,
-          'those keys are served, and reads may miss what only the absent replicas have; with a strict policy requests on them fail',
+          `too few replicas are reachable${notReady} for ${what}, so fallback nodes are in use`,
+          'those keys are served, but reads may miss writes that only the unavailable replicas hold; requests with a strict quorum fail',
           action,
         ]),
   );
@@ -173,12 +173,12 @@ function copiesReason({ members, replicas }: Findings, reasons: StatusReason[]):
   reasons.push(
     reason('degraded', 'copies-few', '', [
       owners === 1
-        ? `only one copy of the data is kept, on the only node; ${replicas} are wanted`
-        : `only ${owners} copies of the data are kept, for want of nodes; ${replicas} are wanted`,
+        ? `the data has only one replica, on the only node; ${replicas} are configured`
+        : `the data has only ${owners} replicas because there are too few nodes; ${replicas} are configured`,
       owners === 1
-        ? 'if that node is down nothing is served, and what is on its disk is lost with the disk'
-        : 'a key is served and kept through fewer losses of nodes than it should be',
-      `let ${plural(missing, 'more node', 'more nodes')} join (dure start --join); a cluster that is to keep no more copies is founded with replicas: ${owners}`,
+        ? 'if that node goes down nothing is served, and if its disk fails the data is lost'
+        : 'availability and durability survive fewer node failures than configured',
+      `add ${plural(missing, 'more node', 'more nodes')} (dure start --join); a cluster meant to stay at this size should be created with replicas: ${owners}`,
     ]),
   );
 }
@@ -196,26 +196,26 @@ function memberReason(findings: Findings, member: MemberStatus, reasons: StatusR
       reason('degraded', 'member-down', id, [
         status === 'left' ? `${id} was stopped` : `${id} is down, silent for ${durationWords(silenceMs)}`,
         findings.partitions.withoutQuorum > 0
-          ? 'its keys have one copy less in reach'
-          : 'its keys are served by their other replicas, with one copy less',
-        `start ${id} again; it catches up by itself`,
+          ? 'its keys have one reachable replica fewer'
+          : 'its keys are served by their other replicas, with reduced redundancy',
+        `start ${id} again; it catches up automatically`,
       ]),
     );
   } else if (status === 'suspect') {
     reasons.push(
       reason('degraded', 'member-suspect', id, [
-        `${id} is under suspicion, silent for ${durationWords(silenceMs)}`,
-        'requests go around it until it is heard again',
-        'nothing yet: in a few seconds it is heard again, or taken for down',
+        `${id} is suspected to be down, silent for ${durationWords(silenceMs)}`,
+        'requests are routed around it until it responds again',
+        'nothing yet: within a few seconds it either responds or is marked down',
       ]),
     );
   } else if (!reachable) {
-    const through = seenThrough === '' ? '' : `, though ${seenThrough} hears it`;
+    const through = seenThrough === '' ? '' : `, although ${seenThrough} can`;
     reasons.push(
       reason('degraded', 'member-unreachable', id, [
-        `${findings.node} does not reach ${id}${through}`,
-        'the network between the two is cut or slow; each goes on with whom it reaches',
-        `look at the network between ${findings.node} and ${id}`,
+        `${findings.node} cannot reach ${id}${through}`,
+        'the network between the two is partitioned or slow; each continues with the nodes it can reach',
+        `check the network between ${findings.node} and ${id}`,
       ]),
     );
   }
@@ -228,16 +228,16 @@ function changeReasons(findings: Findings, reasons: StatusReason[]): void {
   const words = changeWords(change);
   for (const id of change.waitsFor) {
     const status = members.find((member) => member.id === id)?.status;
-    const is = status === 'down' ? 'is down' : status === 'left' ? 'was stopped' : 'is not reached';
+    const is = status === 'down' ? 'is down' : status === 'left' ? 'was stopped' : 'is unreachable';
     const texts: [string, string, string] = isNewcomer(change, id)
       ? [
           `${words} waits for ${id} to start`,
-          'everything is served as before, and nothing is moved until the others reach it',
-          `start ${id}; if it will not come, cancel the change`,
+          'all keys are served as before; rebalancing starts when the other nodes can reach it',
+          `start ${id}; if it is not going to start, cancel the change`,
         ]
       : [
           `${words} waits for ${id}, which ${is}`,
-          'everything is served as before, and nothing moves on until every member has done its part',
+          'all keys are served as before; the change cannot advance until every member has completed its step',
           change.phase !== 'switch' && !change.cancelled
             ? `start ${id} again; if it will not come back, remove it, or cancel the change`
             : `start ${id} again; if it will not come back, remove it`,
@@ -252,8 +252,8 @@ function changeReasons(findings: Findings, reasons: StatusReason[]): void {
     reasons.push(
       reason('degraded', 'change-under-way', id, [
         `${words}: ${workOf(findings, change, id)}`,
-        'everything is served as before; until it is done a little of the nodes and the network goes into moving data',
-        'nothing: it goes on by itself, even if whoever asked for it is gone',
+        'all keys are served as before; rebalancing uses some CPU, disk and network until it completes',
+        'nothing: the change continues automatically, even if the command that started it has exited',
       ]),
     );
   }
@@ -268,9 +268,9 @@ function isNewcomer({ phase, nodes }: ChangeStatus, id: NodeId): boolean {
 function changeWords({ kind, nodes, gone, cancelled }: ChangeStatus): string {
   const named = {
     join: 'join',
-    leave: 'leaving',
+    leave: 'decommissioning',
     remove: 'removal',
-    weight: 'new weight',
+    weight: 'weight change',
     replace: 'replacement',
   };
   const whom = kind === 'remove' || kind === 'replace' ? gone : nodes;
@@ -281,16 +281,15 @@ function changeWords({ kind, nodes, gone, cancelled }: ChangeStatus): string {
 /** What a member has still to do for the change. */
 function workOf({ node }: Findings, change: ChangeStatus, id: NodeId): string {
   if (change.phase === 'enrol')
-    return isNewcomer(change, id) ? `${id} starts` : `${id} does not reach ${change.nodes.join(', ')} yet`;
-  if (change.phase === 'switch')
-    return `${id} turns to the new owners and hands over what it keeps for others`;
-  if (id !== node || change.partitions === 0) return `${id} fetches what it is to hold, or checks it`;
+    return isNewcomer(change, id) ? `${id} starts` : `${id} cannot reach ${change.nodes.join(', ')} yet`;
+  if (change.phase === 'switch') return `${id} is switching to the new replica sets and delivering its hints`;
+  if (id !== node || change.partitions === 0) return `${id} is fetching or verifying its new partitions`;
   const { partitions, partitionsDone, bytesLeft, bytesPerSecond } = change;
   const left =
     bytesLeft > 0 && bytesPerSecond > 0
-      ? `, about ${durationWords((bytesLeft / bytesPerSecond) * 1000)} to go`
+      ? `, about ${durationWords((bytesLeft / bytesPerSecond) * 1000)} remaining`
       : '';
-  return `${id} fetches, ${partitionsDone} of ${partitions} partitions${left}`;
+  return `${id} has fetched ${partitionsDone} of ${partitions} partitions${left}`;
 }
 
 /** A member lost data: what that means here. What it has got back so far, it says itself. */
@@ -298,10 +297,10 @@ function rebuildingReason(findings: Findings, { id, rebuildingMs }: MemberStatus
   const { count, onRebuilding } = findings.partitions;
   const share = Math.max(1, Math.round((onRebuilding / count) * 100));
   return reason(onRebuilding > 0 ? 'critical' : 'degraded', 'rebuilding', id, [
-    `${id} lost data and is being made whole, for ${durationWords(rebuildingMs)} now`,
+    `${id} lost data and has been rebuilding for ${durationWords(rebuildingMs)}`,
     onRebuilding > 0
-      ? `too few others are reached for ${onRebuilding} of ${count} partitions (${share} % of the keys): reads of them fail until ${id} has got them back`
-      : 'what it cannot vouch for is read from the other replicas; until it is whole there is one copy less',
+      ? `too few other replicas are reachable for ${onRebuilding} of ${count} partitions (${share} % of the keys): reads of them fail until ${id} has rebuilt them`
+      : 'partitions not yet rebuilt are read from the other replicas; redundancy is reduced until the rebuild completes',
     untilWhole(findings, id),
   ]);
 }
@@ -310,8 +309,8 @@ function rebuildingReason(findings: Findings, { id, rebuildingMs }: MemberStatus
 function untilWhole({ members }: Findings, id: NodeId): string {
   const absent = members.filter((member) => member.id !== id && !member.reachable).map((member) => member.id);
   return absent.length === 0
-    ? 'keep the other nodes running until it is done; nothing else'
-    : `start ${absent.join(', ')}: only when it has compared itself with every replica can it be whole`;
+    ? 'keep the other nodes running until the rebuild completes'
+    : `start ${absent.join(', ')}: the rebuild completes only after anti-entropy with every replica`;
 }
 
 /** Full is critical where keys are served only because somebody stands in; else what does not fit is only late. */
@@ -322,17 +321,17 @@ function hintReasons({ node, hints, members, partitions }: Findings, reasons: St
     if (share < hintsFillingShare) continue;
     const full = share >= hintsFullShare;
     const kept = `${bytesWords(bytes)} of ${bytesWords(hints.bytesMax)}`;
-    const late = `${target} gets them when replicas are compared, which takes longer`;
+    const late = `reach ${target} through anti-entropy, which takes longer`;
     const isNeeded = partitions.onStandIns > 0 || partitions.withoutQuorum > 0;
     reasons.push(
       reason(full && isNeeded ? 'critical' : 'degraded', full ? 'hints-full' : 'hints-filling', target, [
-        `${node} keeps as much as ${kept} of rows for ${target}`,
+        `${node} holds ${kept} of hints for ${target}`,
         full
-          ? `it takes no more for it: writes that need a stand-in find another node, or fail; of others ${late}`
-          : `when no more fits, writes that need a stand-in find another node, or fail; of others ${late}`,
+          ? `no more hints are accepted for it: writes that need a fallback node use another node or fail; other writes ${late}`
+          : `at the limit, writes that need a fallback node use another node or fail; other writes ${late}`,
         members.some(({ id, reachable }) => id === target && reachable)
-          ? `look why ${target} does not take them: its disk and its log`
-          : `start ${target} again; if that takes long, raise limits.hintBytesMax`,
+          ? `find out why ${target} is not accepting them: check its disk and its log`
+          : `start ${target} again; if that will take long, raise limits.hintBytesMax`,
       ]),
     );
   }
@@ -344,9 +343,9 @@ function unreadableReason({ node, hints }: Findings, reasons: StatusReason[]): v
   const { unreadable } = hints;
   reasons.push(
     reason('degraded', 'hints-unreadable', node, [
-      `${plural(unreadable, 'row')} that ${node} keeps for other nodes cannot be read: the checksum is wrong`,
-      'where no other node holds such a row or a newer one, an acknowledged write is lost',
-      'start every node, so that other copies are found; if this stays, write those keys anew and replace the disk',
+      `${plural(unreadable, 'row')} that ${node} holds as hints for other nodes cannot be read: checksum mismatch`,
+      'if no other node holds such a row or a newer version, an acknowledged write is lost',
+      'start every node so that other copies can be found; if this persists, rewrite those keys and replace the disk',
     ]),
   );
 }
@@ -357,9 +356,9 @@ function lagReasons({ node, members }: Findings, reasons: StatusReason[]): void 
     if (status !== 'alive' || rebuildingMs > 0 || lagMs <= LAG_LIMIT_MS || id === node) continue;
     reasons.push(
       reason('degraded', 'lag-high', id, [
-        `${id} lacks writes from up to ${durationWords(lagMs)} ago`,
-        'nothing is lost: the other replicas have them; reads with R=1 at this replica may be old',
-        'wait: it is catching up; if the lag goes on growing, look at its disk and its network',
+        `${id} is missing writes from up to ${durationWords(lagMs)} ago`,
+        'nothing is lost: the other replicas have them; reads with R=1 at this replica may be stale',
+        'wait: it is catching up; if the lag keeps growing, check its disk and its network',
       ]),
     );
   }
@@ -372,21 +371,20 @@ function pastReason(findings: Findings, reasons: StatusReason[]): void {
   if (state === 'asking') {
     reasons.push(
       reason('degraded', 'rebuilding', node, [
-        `${node} has just started and asks the others whether its disk is the one it had`,
-        'until they told it serves no reads from it; the other replicas do',
-        'nothing: it takes a second or two; if it goes on, start the members that are down',
+        `${node} has just started and is checking with its peers whether its disk lost data`,
+        'it serves no reads from its own storage until they answer; the other replicas serve them',
+        'nothing: this takes a second or two; if it persists, start the members that are down',
       ]),
     );
     return;
   }
   const why = past.reason === '' ? '' : ` (${past.reason})`;
   const how = state === 'new' ? 'has a new disk' : 'lost data';
-  const loosely =
-    vouchedLoosely === 0 ? '' : `, and ${vouchedLoosely} as far as the nodes in reach know them`;
+  const loosely = vouchedLoosely === 0 ? '' : `, and ${vouchedLoosely} more from the reachable replicas only`;
   reasons.push(
     reason('degraded', 'rebuilding', node, [
-      `${node} ${how}${why} and is being made whole: ${vouched} of ${partitions} partitions${loosely}`,
-      'what it cannot vouch for is read from the other replicas; until it is whole there is one copy less',
+      `${node} ${how}${why} and is rebuilding: ${vouched} of ${partitions} partitions${loosely}`,
+      'partitions not yet rebuilt are read from the other replicas; redundancy is reduced until the rebuild completes',
       untilWhole(findings, node),
     ]),
   );
@@ -399,12 +397,12 @@ function horizonReason({ horizon, members }: Findings, reasons: StatusReason[]):
   const whom = heldBy === '' ? '' : ` by ${heldBy}${why === '' ? '' : `: ${why}`}`;
   reasons.push(
     reason('degraded', 'horizon-held', heldBy, [
-      `the collection of deleted keys stands still in ${plural(held, 'partition')}, for ${durationWords(ageMs)}, held up${whom}`,
-      'deletes stay correct and their traces pile up: they cost space and nothing else',
+      `tombstone garbage collection has been stalled in ${plural(held, 'partition')} for ${durationWords(ageMs)}, blocked${whom}`,
+      'deletes remain correct; tombstones accumulate, which only costs disk space',
       heldBy === ''
-        ? 'look at the log of this node'
+        ? "check this node's log"
         : isThere
-          ? `look at ${heldBy}: it ends when that does; if nothing moves there, restart it`
+          ? `check ${heldBy}: collection resumes when it finishes; if it makes no progress, restart it`
           : `start ${heldBy} again`,
     ]),
   );
@@ -417,12 +415,12 @@ function siblingsReason({ siblings }: Findings, reasons: StatusReason[]): void {
     siblings;
   const { actorsMost, actorsMostPrefix } = siblings;
   const action =
-    'make the clients that write those keys read first and hand the context back (DURE.GET key, then DURE.SET key value CONTEXT context); the error of a refused write says how to mend its key';
+    'make the clients that write those keys read first and pass the context back (DURE.GET key, then DURE.SET key value CONTEXT context); the error of a rejected write explains how to repair its key';
   if (refusedAgoMs !== null && refusedAgoMs <= SIBLINGS_REFUSED_MS) {
     reasons.push(
       reason('critical', 'siblings-full', '', [
         `siblings cap reached: keys beginning with ${refusedPrefix} (${refusedWhy})`,
-        `writes that would add a value to them are refused, ${refused} since start, the last ${durationWords(refusedAgoMs)} ago; no value is cut, and other keys are not concerned`,
+        `writes that would add a sibling are rejected, ${refused} since start, the last ${durationWords(refusedAgoMs)} ago; no value is discarded, and other keys are not affected`,
         action,
       ]),
     );
@@ -430,16 +428,16 @@ function siblingsReason({ siblings }: Findings, reasons: StatusReason[]): void {
     reasons.push(
       reason('degraded', 'siblings-many', '', [
         `keys beginning with ${valuesMostPrefix} have up to ${valuesMost} values; the cap is ${valuesMax}`,
-        'at the cap writes that add a value are refused; until then all goes on, and reads of those keys are slow',
+        'at the cap, writes that add a sibling are rejected; until then reads of those keys are only slower',
         action,
       ]),
     );
   } else if (actorsMost >= VECTOR_ENTRIES_MAX * siblingsManyShare) {
     reasons.push(
       reason('degraded', 'siblings-many', '', [
-        `keys beginning with ${actorsMostPrefix} were written by up to ${actorsMost} actors (nodes, disks that were lost, stand-ins); the cap is ${VECTOR_ENTRIES_MAX}`,
-        'at the cap writes of such a key by one more actor are refused; until then all goes on',
-        'write such a key once without siblings, which makes it forget them (DURE.GET key, then DURE.WITH PA/EC LWW DO SET key value), while nobody else writes it',
+        `keys beginning with ${actorsMostPrefix} were written by up to ${actorsMost} actors (nodes, replaced disks, fallback nodes); the cap is ${VECTOR_ENTRIES_MAX}`,
+        'at the cap, a write to such a key by another actor is rejected; until then there is no effect',
+        'write the key once without siblings, which resets its version vector (DURE.GET key, then DURE.WITH PA/EC LWW DO SET key value), while no other client writes it',
       ]),
     );
   }

@@ -117,8 +117,9 @@ export class HintBook {
   /** Reads `hintsClosedUpTo` back. Call it first. @throws CodedError when storage cannot say. */
   open(): void {
     if (this.#closed.open(this.#options.storage)) return;
-    const meaning = 'the note of the time before which no rows are kept for others is lost; nothing else is';
-    this.#options.log.write('alarm', 'hint-floor-damaged', { meaning });
+    const meaning =
+      'the record of the cutoff time before which hints are rejected is lost; no data is affected';
+    this.#options.log.write('alarm', 'hint-cutoff-damaged', { meaning });
   }
 
   /** Counts the hints from before the start, page by page. Call after the start, and again if it failed. */
@@ -382,7 +383,7 @@ export class HintBook {
     unreadable.set(rowKey, new UnreadableHint());
     this.damaged++;
     const meaning =
-      'a row kept for this member fails its checksum: it is kept, and not handed over; the replicas are asked for it';
+      'a hint for this member fails its checksum: it is kept but not delivered, and the row is requested from the replicas';
     this.#options.log.write('alarm', 'hint-damaged', { target: id, meaning });
     return undefined;
   }
@@ -451,7 +452,7 @@ export class HintBook {
       if (this.#store.notes.lay(key, undefined, undefined) !== undefined) return undefined;
       this.damaged++;
       const meaning =
-        'the disk lost a row that was kept for this member: the member has it only if another node has it, too';
+        'the disk lost a hint for this member: the member receives the row only if another node also holds it';
       this.#options.log.write('alarm', 'hint-lost', { target: id, meaning });
       // What it counted for is not known any more.
       this.recount();

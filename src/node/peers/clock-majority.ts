@@ -74,9 +74,9 @@ export class ClockMajority {
     const doubted = far * 2 > live;
     if (doubted === this.doubted) return;
     this.doubted = doubted;
-    const meaning = 'most peers disagree with the clock of this node: it refuses writes until they agree';
-    if (doubted) this.#log.write('alarm', 'clock-doubted', { meaning, offsetMs });
-    else this.#log.write('info', 'clock-trusted', {});
+    const meaning = 'most peers disagree with the clock of this node: it rejects writes until they agree';
+    if (doubted) this.#log.write('alarm', 'clock-skew-detected', { meaning, offsetMs });
+    else this.#log.write('info', 'clock-skew-cleared', {});
   }
 
   /**

@@ -142,7 +142,7 @@ export class Links implements Liveness, MembershipActions {
     // Should it come back while it still knows this run, our frames must go on where they were.
     this.#frameSequenceDropped = Math.max(this.#frameSequenceDropped, link.frameSequence);
     link.number = NO_NUMBER;
-    this.#closed(link, 'it is no member any more');
+    this.#closed(link, 'it is no longer a member');
   }
 
   /** This node has an incarnation of its own: pings and gossip begin. */
@@ -397,13 +397,13 @@ export class Links implements Liveness, MembershipActions {
       link.status = status;
     }
     const silence = Math.round(this.#now - link.heardAt);
-    const why = status === 'left' ? 'it said goodbye' : `no answer, silent for ${silence} ms`;
-    this.#setLive(link, link.answers && !avoided, avoided ? why : 'heard again');
+    const why = status === 'left' ? 'it announced its shutdown' : `no answer, silent for ${silence} ms`;
+    this.#setLive(link, link.answers && !avoided, avoided ? why : 'responding again');
   }
 
   refuted(): void {
     // After a long pause, a cut link or a lost disk; of interest when it happens all the time.
-    this.#log.write('info', 'rumour-contradicted', { incarnation: this.incarnation });
+    this.#log.write('info', 'gossip-refuted', { incarnation: this.incarnation });
   }
 
   // What peers say about each other.

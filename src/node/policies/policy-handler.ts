@@ -133,8 +133,8 @@ export class PolicyHandler implements FamilyHandler {
     if (document === undefined) {
       this.#context.log.write('alarm', 'policies-damaged', {
         meaning:
-          'the policies set at run time could not be read back: those of the configuration apply until another node ' +
-          'tells them; look at "dure policy list"',
+          'the policies set at run time could not be read back: the configured ones apply until another node ' +
+          'sends them; check "dure policy list"',
       });
       return;
     }

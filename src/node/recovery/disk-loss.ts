@@ -68,9 +68,10 @@ export class DiskLoss {
       reason,
       meaning:
         partitions.length === 0
-          ? 'this node has not all the rows it acknowledged, and no other replica holds them: it goes on with what is left'
-          : 'this node has not all the rows it acknowledged: it writes under a new actor, answers no reads of ' +
-            'what it cannot vouch for, and is made whole from the other replicas by itself',
+          ? 'this node has lost rows that it acknowledged, and no other replica holds them: it continues with the remaining data'
+          : 'this node has lost rows that it acknowledged: it writes under a new actor ID, rebuilds ' +
+            'automatically from the other replicas, and serves no reads of a partition until that partition is ' +
+            'rebuilt',
       actorBefore: actorBefore.toString(16),
       actor: identity.actor.toString(16),
       generation: identity.generation,

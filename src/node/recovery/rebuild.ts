@@ -299,8 +299,8 @@ export class Rebuild {
 
   #whole(): void {
     const context = this.#context;
-    context.log.write('info', 'disk-whole', {
-      meaning: 'every row that the other replicas hold is here again: this node answers all reads',
+    context.log.write('info', 'rebuild-completed', {
+      meaning: 'this node has fetched every row that the other replicas hold, and serves all reads again',
       rows: this.rows,
       seconds: Math.round((context.now() - this.#startedAt) / 100) / 10,
     });

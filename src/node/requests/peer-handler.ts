@@ -252,7 +252,8 @@ export class PeerHandler implements MessageHandler<Link> {
       context.tally.rowsRefusedClock++;
       context.log.write('alarm', 'row-refused-clock', {
         peer: link.member.id,
-        meaning: 'a row is stamped further ahead of our clock than clockOffsetMaxMs: check both clocks',
+        meaning:
+          "a row's timestamp is ahead of this node's clock by more than clockOffsetMaxMs: check both clocks",
       });
       this.#refuse(link, id, 'clock-offset');
       return;

@@ -130,7 +130,7 @@ export class SiblingWatch {
       why,
       ...(known === undefined || known.since === 0 ? {} : { refusedSince: known.since }),
       meaning:
-        'clients write keys beginning so without the context they read; writes that add a value are refused',
+        'clients write keys with this prefix without passing the context of their read; writes that add a sibling are rejected',
     });
   }
 

@@ -65,7 +65,8 @@ export class TypeWatch implements TypeWatcher {
     this.#alarmAt = now;
     this.#log.write('alarm', 'type-conflict', {
       prefix: prefixOf(rowKey),
-      meaning: 'a key beginning so was written as two types at once; the later one is shown, the other goes',
+      meaning:
+        'a key with this prefix was written concurrently as two types; the later write wins, and the other is discarded',
     });
   }
 }

@@ -74,7 +74,7 @@ const handfulMax = 4;
 const stepTimeoutMs = 10_000;
 /** A horizon is raised by at least so much, or it is not worth a round, as a share of the margin. */
 const worthShare = 0.25;
-const movesReason = 'the owners of the partition are changing';
+const movesReason = 'the partition is being rebalanced';
 
 interface Underway {
   readonly id: number;
@@ -199,7 +199,7 @@ export class HorizonHandler implements FamilyHandler {
     }
     const { time, holder } = this.#timeReachable();
     if (time - replica.horizons.horizonOf(partition) < worthShare * limits.horizonMarginMs) {
-      if (holder !== '') this.#held(partition, holder, 'it holds hints, or was not heard of lately');
+      if (holder !== '') this.#held(partition, holder, 'it holds hints, or has not reported recently');
       return;
     }
     this.#id = (this.#id + 1) >>> 0;
@@ -216,14 +216,15 @@ export class HorizonHandler implements FamilyHandler {
   ): { readonly heldBy: NodeId; readonly reason: string } | undefined {
     const { self, links, topology } = this.#context;
     if (!this.#neighbours.isWhole(partition))
-      return { heldBy: self, reason: 'it lost data and is not whole yet' };
+      return { heldBy: self, reason: 'it lost data and is still rebuilding' };
     if (!this.#neighbours.isClockConfirmed())
-      return { heldBy: self, reason: 'most clocks do not agree with its own' };
+      return { heldBy: self, reason: 'its clock disagrees with most other nodes' };
     // Whoever a change goes on without is a member again if that is cancelled, with the hints it kept.
     const [lost] = topology.lost;
-    if (lost !== undefined) return { heldBy: lost.id, reason: 'a change without it can still be cancelled' };
+    if (lost !== undefined)
+      return { heldBy: lost.id, reason: 'a membership change that excludes it can still be cancelled' };
     const away = peers.find((id) => !links.isLive(id));
-    return away === undefined ? undefined : { heldBy: away, reason: 'it is away' };
+    return away === undefined ? undefined : { heldBy: away, reason: 'it is unavailable' };
   }
 
   /** The greatest time a horizon could rise to now, and the member whose hints keep it lower, if any. */
@@ -259,7 +260,7 @@ export class HorizonHandler implements FamilyHandler {
     else if (round.step === 'commit' && changesBehind !== (underway.changesBehind ?? changesBehind)) {
       // The replicas are compared with us one after the other: a row that another comparison brought in
       // between was seen with the later ones and not with the earlier.
-      this.#abandon(underway, this.#context.self, 'a row was exchanged during the proof');
+      this.#abandon(underway, this.#context.self, 'a row was exchanged during verification');
       return;
     }
     if (round.step === 'settle' || round.step === 'prove') this.#compareAll(underway);
@@ -274,7 +275,7 @@ export class HorizonHandler implements FamilyHandler {
       this.#neighbours.compare(round.partition, peer, (error, compared) => {
         if (!this.#isIn(underway, step)) return;
         if (error !== undefined || compared === undefined) {
-          this.#abandon(underway, peer, `it could not be compared with (${error?.code ?? 'no answer'})`);
+          this.#abandon(underway, peer, `anti-entropy with it failed (${error?.code ?? 'no answer'})`);
           return;
         }
         const complete = round.compared(peer, compared.oldestDifferenceTime);
@@ -300,7 +301,7 @@ export class HorizonHandler implements FamilyHandler {
     for (const peer of round.peers) {
       const writer = context.links.writerTo(peer);
       if (writer === undefined) {
-        this.#abandon(underway, peer, 'it is away');
+        this.#abandon(underway, peer, 'it is unavailable');
         return;
       }
       writeFence(writer, id, round.partition, round.time);
@@ -308,7 +309,7 @@ export class HorizonHandler implements FamilyHandler {
     context.replica.raiseFence(round.partition, round.time, {
       stored: (error) => {
         if (!this.#isIn(underway, 'fence')) return;
-        if (error !== undefined) this.#abandon(underway, context.self, 'its storage does not take it');
+        if (error !== undefined) this.#abandon(underway, context.self, 'its storage rejected the write');
         else this.#fencedBy(underway, '');
       },
     });
@@ -417,13 +418,13 @@ export class HorizonHandler implements FamilyHandler {
     const { ageMs, held, heldBy, reason } = this.status;
     if (held === 0) return;
     this.#alarmAt = now + 3_600_000;
-    this.#context.log.write('alarm', 'horizon-held', {
+    this.#context.log.write('alarm', 'tombstone-gc-stalled', {
       member: heldBy,
       reason,
       partitions: held,
       hours: Math.round(ageMs / 360_000) / 10,
       meaning:
-        'tombstones cannot be collected until this member is back and equal, or is removed from the cluster',
+        'tombstones cannot be collected until this member is back and in sync, or is removed from the cluster',
     });
   }
 }

@@ -114,7 +114,7 @@ export class TopologyDriver {
     const refusal = this.#actions.refusal();
     if (refusal !== undefined || this.#asked.length >= askedMax) {
       const code = refusal === undefined ? 'overloaded' : 'unavailable';
-      const why = refusal ?? `${askedMax} changes are asked of this node already`;
+      const why = refusal ?? `${askedMax} membership changes are already queued on this node`;
       done(new CodedError(code, 'fail', `${why}; nothing was changed`), undefined);
       return;
     }
@@ -232,8 +232,8 @@ export class TopologyDriver {
     asked.warnings = asked.draft.transition.warnings;
     if (this.#context.replica.evicts && asked.request.kind !== 'force' && movesData(topology, next)) {
       const message =
-        'rows go by themselves here (storage.evictionPolicy), and so their new owners could never prove to hold them ' +
-        'all: the change would wait for ever. A cache of another size is founded anew';
+        'this cluster evicts rows (storage.evictionPolicy), so new replicas could never prove that they ' +
+        'hold them all, and the change would never complete. To resize a cache, create a new cluster';
       this.#fail(asked, 'invalid', message);
       return;
     }
@@ -261,8 +261,8 @@ export class TopologyDriver {
     if (now >= asked.patienceUntil) {
       const names = asked.waitsFor.join(', ');
       const message =
-        `a change begins only when every member knows epoch ${topology.epoch}, and this is not known of ${names}: ` +
-        'wait for it, or remove it if it will not come back';
+        `a change starts only when every member knows epoch ${topology.epoch}, which is not confirmed for ` +
+        `${names}: wait for it, or remove it if it will not come back`;
       this.#fail(asked, 'quorum-unreachable', message);
     }
     return false;
@@ -276,7 +276,11 @@ export class TopologyDriver {
     if (live.length === 0) return true;
     if (now < asked.patienceUntil) return false;
     const names = live.map(({ id }) => id).join(', ');
-    this.#fail(asked, 'invalid', `${names} is reached from here and so not lost: end its process first`);
+    this.#fail(
+      asked,
+      'invalid',
+      `${names} is reachable from this node and so not lost: stop its process first`,
+    );
     return false;
   }
 
@@ -305,7 +309,7 @@ export class TopologyDriver {
   #fail(asked: Asked, code: CodedError['code'], message: string): void {
     const isUncertain = asked.isUncertain || (this.#proposer === asked && this.#proposal!.hasAskedForVotes);
     const end = isUncertain
-      ? 'the change may have begun all the same: look at the topology'
+      ? 'the change may have started anyway: check the topology'
       : 'nothing was changed';
     this.#answer(asked, new CodedError(code, isUncertain ? 'unknown' : 'fail', `${message}; ${end}`));
   }
@@ -329,7 +333,7 @@ export class TopologyDriver {
     const majority = Math.floor(length / 2) + 1;
     const message = `a change needs the votes of ${majority} of ${length} members${silent}`;
     if (asked.request.kind !== 'force') this.#fail(asked, 'quorum-unreachable', message);
-    else this.#fail(asked, 'deadline-exceeded', 'storage did not keep the forced epoch in time');
+    else this.#fail(asked, 'deadline-exceeded', 'storage did not persist the forced epoch in time');
     if (proposal !== undefined) this.#endProposal();
   }
 
@@ -411,7 +415,10 @@ export class TopologyDriver {
   /** No epoch follows the one in force, and that is no reason to end: it is said, and tried again later. */
   #cannotPropose(reason: string, now: number): void {
     this.#nextAt = now + cannotProposeMs;
-    this.#context.log.write('alarm', 'page-not-turned', { epoch: this.#context.topology.epoch, reason });
+    this.#context.log.write('alarm', 'topology-change-stalled', {
+      epoch: this.#context.topology.epoch,
+      reason,
+    });
   }
 
   /** How many live members come before this one. */

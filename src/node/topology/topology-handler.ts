@@ -173,7 +173,7 @@ export class TopologyHandler implements FamilyHandler {
     this.#isDamaged = isDamaged;
     if (isDamaged) {
       log.write('alarm', 'topology-damaged', {
-        meaning: 'what this node knew of the topology could not be read: it asks the other members',
+        meaning: 'the topology stored on this node could not be read: it is requested from the other members',
       });
     }
     this.#isStarted = true;
@@ -289,7 +289,7 @@ export class TopologyHandler implements FamilyHandler {
     this.#refusal = refusal;
     if (before === undefined && refusal !== undefined)
       log.write('warn', 'requests-refused', { why: refusal });
-    else if (refusal === undefined) log.write('info', 'requests-taken', { epoch: this.#epoch });
+    else if (refusal === undefined) log.write('info', 'requests-resumed', { epoch: this.#epoch });
     this.#neighbours.servingChanged();
   }
 
@@ -303,7 +303,7 @@ export class TopologyHandler implements FamilyHandler {
     }
     const ahead = this.#watch.epochMax;
     if (ahead <= topology.epoch + 1) return undefined;
-    return `this node knows epoch ${topology.epoch} of the topology, and others epoch ${ahead}, which it asks for: try again`;
+    return `this node is at topology epoch ${topology.epoch} and is fetching epoch ${ahead} from its peers: try again`;
   }
 
   // Epochs that come.
@@ -404,7 +404,7 @@ export class TopologyHandler implements FamilyHandler {
     const wasAsked = change?.kind === 'leave' && change.nodes.includes(this.#context.self);
     this.#context.log.write(wasAsked ? 'info' : 'alarm', 'left-cluster', {
       epoch: topology.epoch,
-      meaning: 'this node is no member any more: its process can be ended, and its data deleted',
+      meaning: 'this node is no longer a member: its process can be stopped, and its data deleted',
     });
   }
 

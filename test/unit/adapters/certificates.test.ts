@@ -80,7 +80,7 @@ describe('certificate files', () => {
     const leaf = await makeCertificate('leaf', { days: 90, issuer });
     const pkcs8 = { type: 'pkcs8', format: 'pem' } as const;
     const rsa = generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey.export(pkcs8).toString();
-    await assert.rejects(open({ ...leaf, key: rsa }), /node\.key does not go with the certificate/);
+    await assert.rejects(open({ ...leaf, key: rsa }), /node\.key does not match the certificate/);
     const encrypt = (key: string): string =>
       createPrivateKey(key)
         .export({ ...pkcs8, cipher: 'aes-128-cbc', passphrase: 'secret' })
@@ -115,7 +115,7 @@ describe('certificate files', () => {
     const certificates = await open(await makeCertificate('leaf', { days: 365, issuer }), issuer.cert, log);
     assert.match(
       reasonsOf(certificates).join(),
-      /^degraded: the authority "CN=root" .*ca\.crt, expires in 5 days$/,
+      /^degraded: the CA certificate "CN=root" .*ca\.crt, expires in 5 days$/,
     );
     assert.equal(certificates.now.expiresAt, Date.parse(new X509Certificate(issuer.cert).validTo));
     assert.equal(warningTimeOf(certificates), certificates.now.expiresAt - 21 * dayMs);
@@ -135,7 +135,7 @@ describe('certificate files', () => {
       nodeOf(issuer, 'localhost'),
       pem(issuer, await makeCertificate('old', { days: -1 })),
     );
-    assert.match(reasonsOf(direct).join(), /^degraded: the authority "CN=old" .* has expired$/);
+    assert.match(reasonsOf(direct).join(), /^degraded: the CA certificate "CN=old" .* has expired$/);
     assert.match(
       (await faultsBetween(direct, chained))[0]!,
       /is still valid, but one of its issuers has expired/,
@@ -145,7 +145,7 @@ describe('certificate files', () => {
   it('blames an expired authority, and not the peer', async () => {
     const issuer = await root(-1);
     const certificates = await open(await makeCertificate('leaf', { days: 90, issuer }), issuer.cert);
-    assert.match(reasonsOf(certificates).join(), /^critical: the authority "CN=root"/);
+    assert.match(reasonsOf(certificates).join(), /^critical: the CA certificate "CN=root"/);
     for (const fault of await faultsBetween(certificates, certificates)) {
       assert.match(
         fault!,

@@ -25,13 +25,13 @@ describe('alarms of one cause', () => {
     const { log, lines } = new Bench();
     log.write('alarm', 'storage-failed', { error: 'table 5' });
     log.write('alarm', 'storage-failed', { message: 'storage has failed' });
-    log.write('alarm', 'storage-set-aside', { keptIn: 'damaged-1' });
+    log.write('alarm', 'storage-quarantined', { keptIn: 'damaged-1' });
     log.write('alarm', 'storage-loss-found');
     log.write('alarm', 'disk-lost-rows', { generation: 1 });
     log.flush();
     assert.deepEqual(lines, [
       'alarm storage-failed error=table 5',
-      'warn storage-set-aside keptIn=damaged-1 follows=storage-failed',
+      'warn storage-quarantined keptIn=damaged-1 follows=storage-failed',
       'warn storage-loss-found follows=storage-failed',
       'warn disk-lost-rows generation=1 follows=storage-failed',
       'warn alarm-repeated alarm=storage-failed times=1 of=storage',

@@ -80,18 +80,18 @@ describe('TLS between nodes', () => {
 
   const stranger = makeAuthority('test');
   const refused: readonly (readonly [string, () => PeerTls | undefined, RegExp])[] = [
-    ['without TLS', () => undefined, /"b" speaks plain text/],
+    ['without TLS', () => undefined, /"b" uses plain text/],
     [
       'with a certificate of another authority',
       () => tlsOf('b', stranger, { trusts: authority }),
-      /"b" shows .* did not sign/,
+      /"b" presents .* did not sign/,
     ],
     [
       'with one that has expired',
       () => tlsOf('b', authority, { days: -1 }),
-      /"b" shows a certificate that has expired/,
+      /"b" presents a certificate that has expired/,
     ],
-    ['with that of another node', () => tlsOf('c'), /"b" shows the certificate of "c"/],
+    ['with that of another node', () => tlsOf('c'), /"b" presents the certificate of "c"/],
   ];
   for (const [how, make, words] of refused) {
     it(`refuses a node ${how}, and both say why`, async () => {
@@ -124,7 +124,7 @@ describe('TLS between nodes', () => {
     const whom = { clusterName: 'test', nodeId: 'b', nodeIdExpected: 'a', bootId: 1 };
     socket.write(encodeHandshake({ kind: 'hello', protocolVersion: 6, ...whom }));
     socket.write(sampleFrame(100, 1));
-    await until(() => /"b" shows no certificate/.test(reasonsIn(a)), 'it is refused');
+    await until(() => /"b" presents no certificate/.test(reasonsIn(a)), 'it is refused');
     assert.equal(a.handler.frames.length, 0);
   });
 

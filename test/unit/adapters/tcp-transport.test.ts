@@ -240,7 +240,7 @@ describe('TcpTransport', () => {
     huge.socket.write(Uint8Array.from([0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0]));
     await huge.ended;
     const reasons = a.log.lines
-      .filter((line) => line.event === 'pipe-closed')
+      .filter((line) => line.event === 'peer-connection-closed')
       .map((line) => line.fields.reason);
     assert.equal(reasons.length, 3);
     assert.match(String(reasons[0]), /bytes announced/);

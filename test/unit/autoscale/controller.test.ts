@@ -66,7 +66,7 @@ describe('the controller', () => {
     const grown = controller.log.entries.find(({ action }) => action === 'grow')!;
     assert.match(
       grown.reason,
-      /^1,333 operations\/s a node on 3 nodes, above the target of 1,000 operations\/s for 30ms$/,
+      /^1,333 operations\/s per node on 3 nodes, above the target of 1,000 operations\/s for 30ms$/,
     );
     // The change begins, and ends at 300: the next one is decided 200 later, not 200 after the decision.
     const underWay = seen(3, 4000, { epoch: 2, underWay: 'join of n4' });
@@ -90,7 +90,7 @@ describe('the controller', () => {
     const shrunk = controller.log.entries.find(({ action }) => action === 'shrink')!;
     assert.match(
       shrunk.reason,
-      /500 operations\/s a node on 4 nodes; with one less at most 66 % of a target/,
+      /500 operations\/s per node on 4 nodes; with one node fewer at most 66 % of a target/,
     );
   });
 
@@ -100,10 +100,10 @@ describe('the controller', () => {
     assert.equal(top.log.entries.at(-1)!.code, 'at-ceiling');
     const bottom = new Controller(settings);
     assert.deepEqual(run(bottom, 0, 400, seen(3, 0)), []);
-    assert.match(bottom.log.entries.at(-1)!.reason, /3 nodes, and they are the floor/);
+    assert.match(bottom.log.entries.at(-1)!.reason, /3 nodes, and that is the minimum/);
     const copies = new Controller({ ...settings, nodesMin: 1 });
     assert.deepEqual(run(copies, 0, 400, seen(3, 0)), []);
-    assert.match(copies.log.entries.at(-1)!.reason, /3 copies of each row need as many/);
+    assert.match(copies.log.entries.at(-1)!.reason, /3 replicas need as many nodes/);
     const few = new Controller({ ...settings, nodesMin: 4 });
     assert.deepEqual(run(few, 0, 20, seen(3, 0)), ['0 grow']);
   });
@@ -175,11 +175,11 @@ describe('the controller', () => {
     const changed = (first: Partial<NodeLoad>, others: Partial<NodeLoad> = {}): NodeLoad[] =>
       four.map((node, i) => ({ ...node, ...(i === 0 ? first : others) }));
     assert.equal(codeOf(four), 'in-band');
-    assert.match(codeOf(changed({ cpu: 0.9 })), /grow: 0\.53 cores a node/);
+    assert.match(codeOf(changed({ cpu: 0.9 })), /grow: 0\.53 cores per node/);
     // One slow node is not mended by another node.
     assert.equal(codeOf(changed({ p99Ms: 500 })), 'in-band');
-    assert.match(codeOf(changed({}, { p99Ms: 12 })), /grow: p99 12 ms a node/);
-    assert.match(codeOf(changed({ diskBytes: 1001 })), /grow: 1\.0 KiB stored a node/);
+    assert.match(codeOf(changed({}, { p99Ms: 12 })), /grow: p99 12 ms per node/);
+    assert.match(codeOf(changed({ diskBytes: 1001 })), /grow: 1\.0 KiB stored per node/);
     // All of them must be low for a node to go: here latency is not.
     assert.equal(codeOf(changed({ cpu: 0, diskBytes: 0 }, { cpu: 0, diskBytes: 0 })), 'in-band');
     assert.match(
@@ -218,7 +218,10 @@ describe('the controller', () => {
 
   test('settings that cannot be meant are told', () => {
     assert.deepEqual(settingsProblems(AUTOSCALE_DEFAULTS), []);
-    assert.match(settingsProblems({ ...AUTOSCALE_DEFAULTS, nodesMin: 10 })[0]!, /floor is above the ceiling/);
+    assert.match(
+      settingsProblems({ ...AUTOSCALE_DEFAULTS, nodesMin: 10 })[0]!,
+      /minimum is above the maximum/,
+    );
     assert.match(settingsProblems({ ...AUTOSCALE_DEFAULTS, cpuTarget: 0 })[0]!, /no target/);
     assert.match(settingsProblems({ ...AUTOSCALE_DEFAULTS, shrinkBelow: 1 })[0]!, /between 0 and 1/);
   });

@@ -234,7 +234,7 @@ describe('the floor of a former life', () => {
     house.raise(T + 50_000);
     house.storage.entries.get(hintsClosedKey)![2]! ^= 1;
     const next = house.restart();
-    assert.deepEqual(next.events, ['hint-floor-damaged']);
+    assert.deepEqual(next.events, ['hint-cutoff-damaged']);
     assert.equal(next.book.hintsClosedUpTo, 0);
   });
 });

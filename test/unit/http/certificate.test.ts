@@ -24,8 +24,11 @@ describe('certificates in the status', () => {
   });
 
   it('tells three weeks before nodes cannot connect any more, and who is to renew', () => {
-    assert.match(told(20)[0]!, /^degraded: the certificate for other nodes expires in 20 days; put a new/);
-    assert.match(told(20, { isOwn: true })[0]!, /a member that holds the key of the authority renews it/);
+    assert.match(
+      told(20)[0]!,
+      /^degraded: the certificate for other nodes expires in 20 days; replace the certificate/,
+    );
+    assert.match(told(20, { isOwn: true })[0]!, /a member that holds the CA key renews it/);
     assert.match(told(-1)[0]!, /^critical: the certificate for other nodes has expired/);
   });
 

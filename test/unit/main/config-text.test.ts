@@ -149,7 +149,7 @@ describe('variables and secrets', () => {
   it('a password keeps all but the line end; quotes around it are told', () => {
     const loaded = loadConfig({ environment: { DURE_PASSWORD: '" a b "\r\n' } });
     assert.equal(good(loaded).password, '" a b "');
-    assert.match(loaded.warnings.join(), /the quotes around DURE_PASSWORD belong to the password/);
+    assert.match(loaded.warnings.join(), /the quotes around DURE_PASSWORD are part of the password/);
   });
 
   it('a password never ends with a line end, wherever it is said', () => {

@@ -52,8 +52,18 @@ describe('configuration', () => {
     });
     assert.deepEqual(config.members, [config.self]);
     assert.deepEqual(config.policy, { r: 2, w: 2, strict: false });
-    assert.equal(config.storage.engine, 'classic-level');
+    assert.equal(config.storage.engine, 'disk');
     assert.equal(config.bind, '127.0.0.1');
+  });
+
+  it('accepts classic-level as an alias of the disk engine, from every source', () => {
+    const sources: Sources[] = [
+      { file: file('storage: {engine: classic-level}') },
+      { flags: new Map([['storage-engine', 'classic-level']]) },
+      { environment: { DURE_STORAGE_ENGINE: 'Classic-Level' } },
+      { values: { storage: { engine: 'classic-level' } } },
+    ];
+    for (const source of sources) assert.equal(good(source).storage.engine, 'disk');
   });
 
   it('takes settings from a program, and port 0 for no port', () => {
@@ -236,7 +246,7 @@ members:
     });
     const expected = [
       /:2 clustrName: unknown key "clustrName"; did you mean "clusterName"\?/,
-      /:4 storage.engine: expected one of classic-level, memory; found "rocks"/,
+      /:4 storage.engine: expected one of disk, memory; found "rocks"/,
       /:5 storage.sync: unknown key "sync"/,
       /:7 limits.pairBytesMax: expected a size such as .*; found "lots"/,
       /:8 limits.requestTimeoutMs: expected a duration such as .*; found -5/,
@@ -384,7 +394,7 @@ limits: {silenceMaxMs: 210, outputBytesSoft: 64MiB, horizonMarginMs: 1s, horizon
     assert.match(bad(flags(['join', '127.0.0.1:8371'])).join(), /join.*other members than this node/);
     assert.match(
       bad({ values: { join: ['n1:8371'], ports: { peer: 0 } } }).join(),
-      /join: a node that joins others needs a port/,
+      /join: a node that joins a cluster needs a peer port/,
     );
     assert.match(
       bad({ file: file(`nodeId: n1\n${three}zone: a\nweight: 3\n`) }).join('\n'),

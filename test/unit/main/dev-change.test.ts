@@ -76,7 +76,7 @@ async function shrink(turns: ((topology: Topology) => Topology)[]): Promise<{ do
 describe('dure dev that becomes smaller', () => {
   it('is done when the node is a member no more', async () => {
     const { done, text } = await shrink([advanced, advanced]);
-    assert.match(text, /n3 leaves, and gives away what it holds\.\n.*leave of n3: done after /s);
+    assert.match(text, /n3 leaves, and transfers its data to the other nodes\.\n.*leave of n3: done after /s);
     assert.equal(done, true);
   });
 
@@ -84,7 +84,7 @@ describe('dure dev that becomes smaller', () => {
     const { done, text } = await shrink([(topology) => cancelled(topology).topology]);
     assert.match(
       text,
-      /n3 stays: its leaving was cancelled meanwhile\. To let it go after all: dure node leave n3\n$/,
+      /n3 stays: its decommissioning was cancelled\. To decommission it again: dure node leave n3\n$/,
     );
     assert.equal(done, false);
   });

@@ -76,7 +76,7 @@ describe('the files of dure dev', () => {
     assert.equal(readClusterFile(directory), undefined);
     mkdirSync(directory);
     writeFileSync(join(directory, 'cluster.json'), '');
-    assert.throws(() => readClusterFile(directory), /cluster\.json is damaged.*delete it/);
+    assert.throws(() => readClusterFile(directory), /cluster\.json is corrupt.*delete it/);
   });
 
   it('tells who was removed, and not who is yet to be taken in', () => {

@@ -21,7 +21,7 @@ class Growing {
     this.node.topology = begun(this.node.topology, { kind: 'join', member }, 7, 1000).topology;
     this.wait = new JoinWait(id, {
       write: (level, event, fields) => {
-        assert.deepEqual([level, event], ['warn', 'join-waits']);
+        assert.deepEqual([level, event], ['warn', 'join-blocked']);
         this.lines.push(fields!);
       },
     });
@@ -52,7 +52,7 @@ describe('a newcomer whose join waits', () => {
     assert.deepEqual([line!.waitsFor, line!.phase, line!.sinceMs], ['n3', 'enrol', 5000]);
     assert.match(
       String(line!.action),
-      /^start n3 again; .*"dure node remove n3", or give .*"dure node cancel"$/,
+      /^start n3 again; .*"dure node remove n3", or cancel .*"dure node cancel"$/,
     );
     growing.look(65, 130);
     assert.equal(growing.lines.length, 3);

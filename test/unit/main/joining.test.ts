@@ -119,13 +119,13 @@ describe('a node that is to join', () => {
         const log: Log = {
           write(level, event, fields) {
             logTo(lines).write(level, event, fields);
-            if (lines.at(-1)!.includes('that was cancelled')) node.forgets = false;
+            if (lines.at(-1)!.includes('then cancelled')) node.forgets = false;
           },
         };
         const joined = await joinCluster(newcomer({ join: [`127.0.0.1:${port}`] }), log, quick);
         assert.equal(joined.has('n4'), true);
         assert.match(lines[0]!, /^joining .*the join of n9 is under way/);
-        assert.ok(lines.some((line) => line.includes('that was cancelled')));
+        assert.ok(lines.some((line) => line.includes('then cancelled')));
         assert.ok(node.asked > 3);
       },
       {},
@@ -167,7 +167,7 @@ describe('a node that is to join', () => {
     await withHttpApi(
       async ({ port }) => {
         const join = [`127.0.0.1:${port}`];
-        assert.match(await refusal(joinCluster(newcomer({ join }), logTo([]), quick)), /n4 in: .*password/);
+        assert.match(await refusal(joinCluster(newcomer({ join }), logTo([]), quick)), /node n4: .*password/);
         const told = await joinCluster(newcomer({ join, password: 'secret' }), logTo([]), quick);
         assert.equal(told.has('n4'), true);
         // Somebody else has this name, at another address.
@@ -199,7 +199,7 @@ describe('a node that is to join', () => {
         const config = newcomer({ join: [`127.0.0.1:${port}`], storage });
         assert.match(
           await refusal(joinCluster(config, logTo([]), quick)),
-          /n4 drops rows to make room \(storage.evictionPolicy is lru\)/,
+          /n4 evicts rows \(storage.evictionPolicy is lru\)/,
         );
         assert.equal(node.asked, 0);
         node.admit(config.self);
@@ -223,7 +223,7 @@ describe('a node that is to join', () => {
         write: (level, event, fields) => told.push(`${level} ${event} ${JSON.stringify(fields)}`),
       };
       const words = await refusal(joinCluster(stranger, log, brief));
-      assert.match(words, /belongs to cluster "fake"\nMend the configuration.*set clusterName to "fake"/);
+      assert.match(words, /belongs to cluster "fake"\nFix the configuration.*set clusterName to "fake"/);
       // Waiting does not mend a name: that is no mere news.
       assert.match(told[0]!, /^warn joining .*belongs to cluster .*set clusterName to \\"fake\\"/);
     });
@@ -263,7 +263,10 @@ describe('a node that was away', () => {
     node.admit({ ...config.self, zone: 'a', weight: 1 });
     checkAddress(config, node.topology);
     const warnings = topologyWarnings(config, node.topology).join('\n');
-    assert.match(warnings, /zone of this node is b in the configuration and a in the topology, which counts/);
+    assert.match(
+      warnings,
+      /zone of this node is b in the configuration and a in the topology, which takes precedence/,
+    );
     assert.match(warnings, /weight of this node is 3 .*"dure node weight" changes it/);
     const moved = newcomer({ host: '10.0.0.9' });
     assert.throws(() => checkAddress(moved, node.topology), /host is 127.0.0.1 there, and 10.0.0.9 here/);
@@ -271,6 +274,6 @@ describe('a node that was away', () => {
       return { id, respPort: 9 + i * 10, peerPort: 10 + i * 10, httpPort: 11 + i * 10, zone: 'a' };
     });
     const founded = newcomer({ members, ports: {} });
-    assert.match(topologyWarnings(founded, node.topology).join(), /members names n8: no members any more/);
+    assert.match(topologyWarnings(founded, node.topology).join(), /members lists n8, not in the cluster/);
   });
 });

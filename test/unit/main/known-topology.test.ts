@@ -120,11 +120,11 @@ describe('a node that starts', () => {
     const words = await refused(find(other, storageWith()), EXIT.failed);
     assert.match(
       words,
-      /members had "n3 1 default"[\s\S]*members now have "n8 1 b"[\s\S]*made larger by starting a node with join/,
+      /members had "n3 1 default"[\s\S]*members now have "n8 1 b"[\s\S]*start it with join/,
     );
     const lines: string[] = [];
     assert.equal((await find(other, storageWith(epochOf(4, [1, 2, 3])), lines))!.epoch, 4);
-    assert.match(lines.join(), /config-warning .*members names n8/);
+    assert.match(lines.join(), /config-warning .*members lists n8/);
   });
 
   it('is not one of another name, cluster, engine or number of partitions', async () => {
@@ -135,7 +135,7 @@ describe('a node that starts', () => {
     for (const [values, words] of [
       [{ nodeId: 'n2' }, /nodeId was "n1" and is now "n2"/],
       [{ clusterName: 'x' }, /clusterName was "fake" and is now "x"/],
-      [{ storage: { engine: 'memory' } }, /storage.engine was "classic-level" and is now "memory"/],
+      [{ storage: { engine: 'memory' } }, /storage.engine was "disk" and is now "memory"/],
       [{ partitions: 128 }, /partitions was 64 and is now 128/],
     ] as const) {
       const other = configOf({ ...values, dataDir: config.dataDir });
@@ -143,6 +143,15 @@ describe('a node that starts', () => {
     }
     const joining = configOf({ partitions: 128, dataDir: config.dataDir, join: ['n9:1'] });
     checkIdentity(joining);
+  });
+
+  it('names the disk engine classic-level in identity.json, so that release 0.2.0 opens the directory', async () => {
+    const config = configOf({ storage: { engine: 'disk' } });
+    await find(config, storageWith());
+    const identity = JSON.parse(readFileSync(join(config.dataDir, 'identity.json'), 'utf8'));
+    assert.equal(identity.engine, 'classic-level');
+    checkIdentity(config);
+    checkIdentity(configOf({ storage: { engine: 'classic-level' }, dataDir: config.dataDir }));
   });
 
   it('makes a damaged identity.json anew from the database, and is not another node over its rows', async () => {
@@ -196,7 +205,7 @@ describe('a node that starts', () => {
     writeFileSync(path, '');
     // Of the node that wrote this, n1 is another one.
     const words = await refused(find(config, usedStorage('n1')), EXIT.failed);
-    assert.match(words, /nodeId is now "n1", which is another member to the node that wrote this/);
+    assert.match(words, /nodeId is now "n1", which this data records as a different member/);
     // Nor does the memory engine start beside a database.
     mkdirSync(join(config.dataDir, 'rows'));
     const fleeting = configOf({ dataDir: config.dataDir, storage: { engine: 'memory' } });
@@ -231,7 +240,7 @@ describe('a node that starts', () => {
         assert.equal((await find(config, storageWith(epochOf(7, [1, 2]))))!.epoch, 7, 'its own is later');
         node.topology = epochOf(9, [2, 3]);
         const words = await refused(find(config, storageWith()), EXIT.notMember);
-        assert.match(words, /n1 is no member of cluster fake any more[\s\S]*left as it is/);
+        assert.match(words, /n1 is no longer a member of cluster fake[\s\S]*left unchanged/);
       },
       {},
       node,

@@ -35,7 +35,7 @@ describe('newcomers', () => {
   before(async () => {
     const log = {
       write: (_level: string, event: string, { reason }: LogFields = {}) =>
-        void (event === 'newcomer-refused' && reasons.push(String(reason))),
+        void (event === 'join-rejected' && reasons.push(String(reason))),
     };
     certificates = await Certificates.open(writePeerFiles(folder, 'n1', authority), log);
     const tls = new PeerTls({ certificates, isRequired: true, log });
@@ -79,7 +79,7 @@ describe('newcomers', () => {
     const { token } = newcomers.makeToken('n2');
     assert.match(await problemOf(askWith(token, 'n4')), /the token is for "n2" alone/);
     assert.ok('certificate' in (await askWith(token, 'n2')));
-    assert.match(await problemOf(askWith(newcomers.makeToken().token, 'n4, DNS:n1')), /no name for a node/);
+    assert.match(await problemOf(askWith(newcomers.makeToken().token, 'n4, DNS:n1')), /not a valid node ID/);
   });
 
   it('refuses a token that has expired or was never made', async () => {
@@ -88,17 +88,14 @@ describe('newcomers', () => {
     const problem = await problemOf(askWith(token)).finally(() => late.mock.restore());
     assert.match(problem, /the token has expired/);
     const invented = { ...readToken(token)!, secret: 'guessed' };
-    assert.match(
-      await problemOf(askByToken(invented, { nodeId: 'n4', publicKey })),
-      /nobody knows this token/,
-    );
+    assert.match(await problemOf(askByToken(invented, { nodeId: 'n4', publicKey })), /unknown token/);
   });
 
   it('does not tell the secret to anybody but who made the token', async () => {
     const { token } = newcomers.makeToken();
     const elsewhere = { ...readToken(token)!, signerKey: 'another' };
     const asked = askByToken(elsewhere, { nodeId: 'n4', publicKey });
-    assert.match(await problemOf(asked), /not the node that made the token/);
+    assert.match(await problemOf(asked), /not the node that issued the token/);
     assert.ok('certificate' in (await askWith(token)), 'it is good still');
   });
 
@@ -122,7 +119,7 @@ describe('newcomers', () => {
     const forged = foundingOf([{ ...self!, peerPort }, ...others], 16);
     await assert.rejects(
       security.confirm!(forged, '127.0.0.1:1', 10_000),
-      /n1 does not prove who it is .* did not sign/,
+      /n1 failed authentication .* did not sign/,
     );
     taken.close();
     security.close();
@@ -151,8 +148,8 @@ describe('newcomers', () => {
       return askToSign(socket, () => tls.faultOf(socket, 'n1'), { nodeId, publicKey });
     };
     assert.ok('certificate' in (await ask('n2', 'n2')));
-    assert.match(await problemOf(ask('n2', 'n1')), /"n1" shows the certificate of "n2"/);
-    assert.match(await problemOf(ask('n5', 'n5')), /"n5" is no member any more/);
+    assert.match(await problemOf(ask('n2', 'n1')), /"n1" presents the certificate of "n2"/);
+    assert.match(await problemOf(ask('n5', 'n5')), /"n5" is no longer a member/);
     assert.match(await problemOf(ask('n2', 'n2', makeAuthority('shop'))), /did not sign/);
   });
 });

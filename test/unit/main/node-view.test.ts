@@ -59,8 +59,8 @@ describe('a change as dure node shows it', () => {
       { node: 'n4', partitions: 490, done: 205 },
     ];
     assert.match(changeLine(answer, sum({ fetching })), / · n1 50 %, n4 41 %$/);
-    assert.match(changeLine(answer, sum({ partitions: 0, partitionsDone: 0 })), /nothing is fetched yet$/);
-    assert.match(changeLine({ ...answer, phase: 'switch' }, sum()), /owners are changing over$/);
+    assert.match(changeLine(answer, sum({ partitions: 0, partitionsDone: 0 })), /nothing fetched yet$/);
+    assert.match(changeLine({ ...answer, phase: 'switch' }, sum()), /switching replica sets$/);
     assert.equal(changeLine({ ...answer, phase: 'steady' }, sum()), 'join of n4: done');
   });
 
@@ -69,7 +69,7 @@ describe('a change as dure node shows it', () => {
     const waiting = sum({ waitsFor: ['n2'] });
     assert.match(changeLine(answer, waiting), / · waits for n2$/);
     const advice = waitAdvice(waiting, answer);
-    assert.match(advice, /^n2 is waited for: .*"dure node remove n2", or .*"dure node cancel"/);
+    assert.match(advice, /^n2 is blocking the change, .*"dure node remove n2", or .*"dure node cancel"/);
     assert.doesNotMatch(waitAdvice(waiting, { ...answer, phase: 'switch' }), /cancel/);
     assert.equal(waitAdvice(sum(), answer), '');
   });
@@ -77,13 +77,13 @@ describe('a change as dure node shows it', () => {
   test('tells that a newcomer is waited for', () => {
     const answer = topologyAnswer(growing('enrol'));
     const none = { partitions: 0, partitionsDone: 0 };
-    assert.match(changeLine(answer, sum(none)), /^join of n4 \[─{24}\] · n4 is taken in$/);
+    assert.match(changeLine(answer, sum(none)), /^join of n4 \[─{24}\] · registering n4$/);
     const away = sum({ ...none, waitsFor: ['n4'] });
     assert.match(changeLine(answer, away), / · waits for n4 to start$/);
-    assert.match(waitAdvice(away, answer), /before n4 is there\. Start it; or, .*"dure node cancel"/);
+    assert.match(waitAdvice(away, answer), /when n4 is running\. Start it, or .*"dure node cancel"/);
     const more = sum({ ...none, waitsFor: ['n2', 'n4'] });
     assert.match(changeLine(answer, more), / · waits for n4 to start · waits for n2$/);
-    assert.match(waitAdvice(more, answer), /n2, n4 are waited for: .* or give the change up/);
+    assert.match(waitAdvice(more, answer), /n2, n4 are blocking the change, .* or cancel the change/);
     assert.match(membersTable(answer), /^n4 +joining /m);
   });
 
@@ -121,7 +121,7 @@ describe('a change as dure node shows it', () => {
     const change = answer.change!;
     const givenUp = { ...answer, change: { ...change, cancelled: true } } as const;
     assert.equal(changeEnd(change, givenUp), 'cancelled');
-    assert.match(endWords(change, givenUp, 1024, 2000), /^join of n4: given up; .* Epoch 3, 4 members/);
+    assert.match(endWords(change, givenUp, 1024, 2000), /^join of n4: cancelled; .* Epoch 3, 4 members/);
     const members = (state: 'owning' | 'joining') =>
       answer.members.map((member) => (member.id === 'n4' ? { ...member, state } : member));
     const other = { ...change, id: change.id + 1, nodes: ['n9'] };
@@ -154,7 +154,7 @@ describe('dure ring', () => {
     const lines = text.split('\n');
     const mark = lines.findIndex((line) => line.includes('▲'));
     assert.equal(lines[mark]!.indexOf('▲') - lines[mark - 1]!.indexOf('│') - 1, 277 % 64);
-    assert.match(text, /lies in slot 4440, by its hash tag user:17, partition 277, at\n {2}1\. /);
+    assert.match(text, /is in slot 4440, by its hash tag user:17, partition 277, on\n {2}1\. /);
     assert.ok(lines.every((line) => line.length <= 100));
   });
 
@@ -166,7 +166,7 @@ describe('dure ring', () => {
     const moving = places.find(({ ownersNext }) => ownersNext?.includes('n4'));
     assert.ok(moving !== undefined);
     const text = renderRing(answer, lists, moving, { width: 80, color: false });
-    assert.match(text, /after the change under way at/);
+    assert.match(text, /after the change in progress on/);
   });
 
   test('colours by owner, and says the same without', () => {

@@ -77,10 +77,10 @@ describe('how a node speaks with others', () => {
   it('makes an authority for a founder who is alone, and finds it again', async () => {
     const dataDir = mkdtempSync(join(folder, 'n'));
     assert.equal(await speaks({ ...outside, dataDir }), 'tls');
-    assert.deepEqual(events, ['authority-made']);
+    assert.deepEqual(events, ['ca-created']);
     assert.equal(await speaks({ ...outside, dataDir }), 'tls');
     assert.equal(await speaks({ ...outside, dataDir, insecure: true }), 'both');
-    assert.deepEqual(events, ['authority-made']);
+    assert.deepEqual(events, ['ca-created']);
   });
 
   it('goes on in plain text, with a warning, where it did before there was a choice', async () => {
@@ -170,7 +170,7 @@ describe('how a node speaks with others', () => {
     const join1 = { insecure: false, join: ['127.0.0.1:1'] };
     await assert.rejects(
       speaks({ dataDir: other, ...join1 }),
-      /n1 has no certificate for other nodes\. Start it with --join and a new token/,
+      /n1 has no peer certificate\. Start it with --join and a new token/,
     );
   });
 });

@@ -166,11 +166,14 @@ describe('dure policy set and unset', () => {
     assert.equal(set.code, 0);
     assert.match(
       set.out,
-      /^PC\/EC for keys that begin with "a\/b \\xc3\\xa4", on n1, n2\.\nMissed: n3\. It goes by/,
+      /^PC\/EC for keys that begin with "a\/b \\xc3\\xa4", on n1, n2\.\nMissed: n3\. It uses the previous policy/,
     );
     const unset = await change(node, '', undefined);
     assert.deepEqual([asked[1]!.method, asked[1]!.url, asked[1]!.body], ['DELETE', '/v1/policies/', '']);
-    assert.equal(unset.out, 'As configured again for keys without a rule of their own, on n1, n2, n3.\n');
+    assert.equal(
+      unset.out,
+      'Reset to the configured policy for keys without a rule of their own, on n1, n2, n3.\n',
+    );
     const json = await change(node, '', undefined, { json: true });
     assert.deepEqual(JSON.parse(json.out), {
       node: 'n1',
@@ -215,7 +218,7 @@ describe('dure policy set and unset', () => {
       [problem('storage-failed', 'unknown', 'the disk'), 1, 1, /^dure: n1 \(.*\): the disk\n$/],
       [problem('unauthorized', 'none', 'password'), 1, 1, /--config, or set DURE_PASSWORD/],
       [{ status: 404, body: { error: 'no such page' } }, 2, 0, /^$/],
-      ['cut', 1, 1, /n1 .*: .*; it may have taken the change, or not\n$/],
+      ['cut', 1, 1, /n1 .*: .*; the change may or may not have been accepted\n$/],
     ];
     for (const [reply, asks, code, words] of cases) {
       const { asked, node } = await cluster(({ id }) => (id === 'n1' ? reply : done));
@@ -229,7 +232,7 @@ describe('dure policy set and unset', () => {
   it('tells a password that is wrong from one that is missing', async () => {
     const { node } = await cluster(() => problem('unauthorized', 'none', 'password'));
     const wrong = await change(node, 'a', 'PC/EC', { environment: { DURE_PASSWORD: 'guess' } });
-    assert.match(wrong.complaints, /does not take this password/);
+    assert.match(wrong.complaints, /rejected this password/);
   });
 
   it('says where the data API is switched off, and how it goes without', async () => {
@@ -260,7 +263,7 @@ describe('dure policy set and unset', () => {
     const { asked, node } = await cluster(() => 'cut', statuses);
     const none = await change(node, 'a', 'PC/EC');
     assert.equal(asked.length, 0);
-    assert.match(none.complaints, /no node takes requests now/);
+    assert.match(none.complaints, /no node is accepting requests/);
   });
 });
 
@@ -282,7 +285,7 @@ describe('dure policy list', () => {
       'PREFIX     POLICY  R  W  QUORUM  CONFLICTS        TTL  SET\n' +
         '(default)  PA/EC   2  2  sloppy  last-write-wins  -    default\n',
     );
-    assert.match(shown.complaints, /^dure: n3 .*: the connection was cut\n$/);
+    assert.match(shown.complaints, /^dure: n3 .*: the connection was reset\n$/);
     const { policies, nodes, agreed } = JSON.parse((await list(node, { json: true })).out);
     assert.equal(agreed, true);
     assert.deepEqual(policies, [{ ...byDefault, nodes: ['n1', 'n2'] }]);
@@ -316,7 +319,7 @@ describe('dure policy list', () => {
     const text = renderPolicies(view, now);
     assert.match(text, /\(default\) .* n1, n2, n3\n/);
     assert.match(text, /cart: +PC\/EC +2 +2 +strict +last-write-wins +- +run-time, 1m ago +n1, n2\n/);
-    assert.match(text, /! n3 does not know all changes .*5\.0s older than the newest of n1.*\.\n$/);
+    assert.match(text, /! n3 is missing policy changes .*5\.0s older than the newest on n1.*\.\n$/);
   });
 
   it('tells a different configuration from a node that is behind', () => {
@@ -327,9 +330,9 @@ describe('dure policy list', () => {
     assert.equal(configured!.node, '');
     assert.match(configured!.what, /configurations differ/);
     const never = { ...known, changedAt: 0, fingerprint: '00' };
-    assert.match(differencesOf([here, { node: 'n2', known: never }])[0]!.what, /^n2 .*it knows of none/);
+    assert.match(differencesOf([here, { node: 'n2', known: never }])[0]!.what, /^n2 .*it has none/);
     const split = differencesOf([here, { node: 'n2', known: { ...known, fingerprint: 'ff' } }]);
-    assert.match(split[0]!.what, /^n2 .*n1 does not know all of its own either/);
+    assert.match(split[0]!.what, /^n2 .*n1 is also missing some of its changes/);
   });
 
   it('shows any prefix on one line', () => {
@@ -357,6 +360,6 @@ describe('dure status', () => {
     assert.equal(reasons.length, 1);
     const [{ code, subject, what }] = reasons as [(typeof reasons)[0]];
     assert.deepEqual([code, subject], ['policies-differ', 'n3']);
-    assert.match(what, /n3 does not know all changes of policies .*2m older than the newest of n1/);
+    assert.match(what, /n3 is missing policy changes .*2m older than the newest on n1/);
   });
 });

@@ -49,7 +49,7 @@ test('draws how far it is, and the time left', () => {
 test('says in one line what was done', () => {
   assert.equal(
     summaryLine(sumOf([{ ...line, equal: 100, failed: 0 }])),
-    'all 100 pairs of replicas equal after 10s: 12 rows differed, 12 exchanged, 4.0 KiB between the nodes',
+    'all 100 pairs of replicas equal after 10s: 12 rows differed, 12 exchanged, 4.0 KiB transferred',
   );
   assert.match(summaryLine(sumOf([line])), /^40 of 100 pairs of replicas equal/);
 });

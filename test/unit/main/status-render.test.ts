@@ -18,7 +18,7 @@ function picture(look: ClusterLook, width: number = Number.POSITIVE_INFINITY, co
 /** The picture without the legend, which is the same everywhere. */
 function body(look: ClusterLook, width?: number): string {
   const text = picture(look, width);
-  const at = text.indexOf('\nkeeps: ');
+  const at = text.indexOf('\nhints held: ');
   assert.ok(at > 0, 'there is a legend');
   return text.slice(0, at);
 }
@@ -46,12 +46,12 @@ describe('dure status, as text', () => {
     statuses.of('n3').storage.files = idle;
     const text = renderCluster(clusterView(statuses.look()), { width: 100, color: false, storage: true });
     assert.deepEqual(text.split('\n').slice(2, 6), [
-      '  NODE  STORAGE     LIVE     DEAD  WRITTEN  HITS  STALLS',
-      '  n1    1.0 GiB  1.5 GiB  200 MiB    2.3 x  99 %       2',
-      '  n2    1.0 GiB        -        -        -     -       -',
-      '  n3    1.0 GiB      0 B      0 B        -     -       0',
+      '  NODE  STORAGE     LIVE     DEAD  WRITE AMP  CACHE HITS  STALLS',
+      '  n1    1.0 GiB  1.5 GiB  200 MiB      2.3 x        99 %       2',
+      '  n2    1.0 GiB        -        -          -           -       -',
+      '  n3    1.0 GiB      0 B      0 B          -           -       0',
     ]);
-    assert.match(text, /^live: keys and values/m);
+    assert.match(text, /^live: uncompressed size/m);
   });
 
   it('all is well', () => {
@@ -60,16 +60,16 @@ describe('dure status, as text', () => {
       `
 Cluster shop: 3 nodes, N=3, epoch 1, Dure 0.1.0
 
-  NODE  ZONE  STATE      OTHERS SAY  PHI  KEEPS  IS OWED  LAG  REPAIR         HORIZON  WHOLE    P95  STORAGE
-  n1    a     up 3h 12m  alive       0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
-  n2    b     up 3h 12m  alive       0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
-  n3    c     up 3h 12m  alive       0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
+  NODE  ZONE  STATE      PEER VIEW  PHI  HINTS HELD  HINTS PENDING  LAG  REPAIR         HORIZON  REBUILT    P95  STORAGE
+  n1    a     up 3h 12m  alive      0.4           0              0    0  equal, 5m ago       3m  yes      0.6ms  1.0 GiB
+  n2    b     up 3h 12m  alive      0.4           0              0    0  equal, 5m ago       3m  yes      0.6ms  1.0 GiB
+  n3    c     up 3h 12m  alive      0.4           0              0    0  equal, 5m ago       3m  yes      0.6ms  1.0 GiB
 
 All is well, and nothing is outstanding.
 
-keeps: rows it holds for members that are away. is owed: rows the others hold for it. lag: age of
-the oldest write it is known to lack. horizon: how long ago the traces of deleted keys were last
-collected.
+hints held: hints this node stores for unavailable members. hints pending: hints other nodes store
+for this node. lag: age of the oldest write it is known to be missing. horizon: age of the tombstone
+horizon; older tombstones are collected.
 `,
     );
   });
@@ -84,7 +84,8 @@ collected.
 All is well, and nothing is outstanding.
 
 Locks and unique numbers need policy PC/EC (npx dure policy set lock: PC/EC); the keys of INCR
-(id:), SET NX (lock:) have another one, under which two clients may both win while nodes fail.
+(id:), SET NX (lock:) have a different policy, under which two clients may both succeed during a
+failure.
 `;
     assert.ok(body(cluster.look()).endsWith(advice), body(cluster.look()));
     const korean = adviceInKorean(clusterView(cluster.look()).advice);
@@ -112,17 +113,18 @@ Locks and unique numbers need policy PC/EC (npx dure policy set lock: PC/EC); th
       `
 Cluster shop: 3 nodes, N=3, epoch 2, Dure 0.1.0
 
-  NODE  ZONE  STATE      OTHERS SAY  PHI  KEEPS  IS OWED  LAG  REPAIR         HORIZON  WHOLE    P95  STORAGE
-  n1    a     up 3h 12m  alive       0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
-  n2    b     up 3h 12m  alive       0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
-  n3    c     joining    alive       0.4      0        0    0  joining             3m  yes    0.6ms  1.0 GiB
+  NODE  ZONE  STATE      PEER VIEW  PHI  HINTS HELD  HINTS PENDING  LAG  REPAIR         HORIZON  REBUILT    P95  STORAGE
+  n1    a     up 3h 12m  alive      0.4           0              0    0  equal, 5m ago       3m  yes      0.6ms  1.0 GiB
+  n2    b     up 3h 12m  alive      0.4           0              0    0  equal, 5m ago       3m  yes      0.6ms  1.0 GiB
+  n3    c     joining    alive      0.4           0              0    0  joining             3m  yes      0.6ms  1.0 GiB
 
-Degraded: everything is served; a node or a copy is away, behind, or near a limit.
+Degraded: all keys are served, but a node or a replica is unavailable, lagging, or near a limit.
 
-!  the join of n3: n3 fetches, 320 of 512 partitions, about 1m to go (n1, n2 say)
-   Means: everything is served as before; until it is done a little of the nodes and the network
-          goes into moving data.
-   Do:    nothing: it goes on by itself, even if whoever asked for it is gone.
+!  the join of n3: n3 has fetched 320 of 512 partitions, about 1m remaining (n1, n2 say)
+   Means: all keys are served as before; rebalancing uses some CPU, disk and network until it
+          completes.
+   Do:    nothing: the change continues automatically, even if the command that started it has
+          exited.
 `,
     );
   });
@@ -137,17 +139,17 @@ Degraded: everything is served; a node or a copy is away, behind, or near a limi
       `
 Cluster shop: 3 nodes, 2 answer, N=3, epoch 1, Dure 0.1.0
 
-  NODE  ZONE  STATE      OTHERS SAY  PHI  KEEPS  IS OWED     LAG  REPAIR         HORIZON  WHOLE    P95  STORAGE
-  n1    a     up 3h 12m  alive       0.4  1,204        0       0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
-  n2    b     up 3h 12m  alive       0.4    800        0       0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
-  n3    c     no answer  down        >99      -    2,004  3m 18s  -                    -  -      0.6ms  -
+  NODE  ZONE  STATE      PEER VIEW  PHI  HINTS HELD  HINTS PENDING     LAG  REPAIR         HORIZON  REBUILT    P95  STORAGE
+  n1    a     up 3h 12m  alive      0.4       1,204              0       0  equal, 5m ago       3m  yes      0.6ms  1.0 GiB
+  n2    b     up 3h 12m  alive      0.4         800              0       0  equal, 5m ago       3m  yes      0.6ms  1.0 GiB
+  n3    c     no answer  down       >99           -          2,004  3m 18s  -                    -  -        0.6ms  -
 
-Degraded: everything is served; a node or a copy is away, behind, or near a limit.
+Degraded: all keys are served, but a node or a replica is unavailable, lagging, or near a limit.
 
 !  n3 is down, silent for 3m 20s (n1, n2 say)
-   Means: its keys are served by their other replicas, with one copy less; 2,004 rows wait for it on
-          other nodes.
-   Do:    start n3 again; it catches up by itself.
+   Means: its keys are served by their other replicas, with reduced redundancy; 2,004 hints are
+          pending for it on other nodes.
+   Do:    start n3 again; it catches up automatically.
 `,
     );
     const [isDown] = clusterView(cluster.look()).reasons;
@@ -163,24 +165,25 @@ Degraded: everything is served; a node or a copy is away, behind, or near a limi
       `
 Cluster shop: 3 nodes, 2 answer, N=3, epoch 1, Dure 0.1.0
 
-  NODE  STATE      OTHERS SAY  KEEPS  IS OWED  LAG  REPAIR         WHOLE
-  n1    up 3h 12m  alive           0        0    0  equal, 5m ago  yes
-  n2    up 3h 12m  alive           0        0    0  equal, 5m ago  yes
-  n3    no answer  down            -        0    0  -              -
+  NODE  STATE      PEER VIEW  HINTS HELD  HINTS PENDING  LAG  REBUILT
+  n1    up 3h 12m  alive               0              0    0  yes
+  n2    up 3h 12m  alive               0              0    0  yes
+  n3    no answer  down                -              0    0  -
 
-Degraded: everything is served; a node or a copy is away, behind, or
-near a limit.
+Degraded: all keys are served, but a node or a replica is unavailable,
+lagging, or near a limit.
 
 !  n3 is down, silent for 3m 20s (n1, n2 say)
-   Means: its keys are served by their other replicas, with one copy
-          less.
-   Do:    start n3 again; it catches up by itself.
+   Means: its keys are served by their other replicas, with reduced
+          redundancy.
+   Do:    start n3 again; it catches up automatically.
 
-keeps: rows it holds for members that are away. is owed: rows the others
-hold for it. lag: age of the oldest write it is known to lack. horizon:
-how long ago the traces of deleted keys were last collected.
-A wider terminal shows zone, phi, horizon, p95, storage too; 72 columns
-here.
+hints held: hints this node stores for unavailable members. hints
+pending: hints other nodes store for this node. lag: age of the oldest
+write it is known to be missing. horizon: age of the tombstone horizon;
+older tombstones are collected.
+A wider terminal shows zone, phi, repair, horizon, p95, storage too; 72
+columns here.
 `,
     );
     for (const width of [40, 60, 80, 100, 120, 200]) {
@@ -206,17 +209,17 @@ here.
       `
 Cluster shop: 3 nodes, N=3, epoch 1, Dure 0.1.0
 
-  NODE  ZONE  STATE      OTHERS SAY  PHI  KEEPS  IS OWED  LAG  REPAIR                 HORIZON  WHOLE              P95  STORAGE
-  n1    a     up 3h 12m  alive       0.4      0        0    0  equal, 5m ago               3m  yes              0.6ms  1.0 GiB
-  n2    b     up 3h 12m  alive       0.4      0        0    0  12 differ, round 41 %       3m  rebuilding 41 %  0.6ms  1.0 GiB
-  n3    c     up 3h 12m  alive       0.4      0        0    0  equal, 5m ago               3m  yes              0.6ms  1.0 GiB
+  NODE  ZONE  STATE      PEER VIEW  PHI  HINTS HELD  HINTS PENDING  LAG  REPAIR                 HORIZON  REBUILT            P95  STORAGE
+  n1    a     up 3h 12m  alive      0.4           0              0    0  equal, 5m ago               3m  yes              0.6ms  1.0 GiB
+  n2    b     up 3h 12m  alive      0.4           0              0    0  12 differ, round 41 %       3m  rebuilding 41 %  0.6ms  1.0 GiB
+  n3    c     up 3h 12m  alive      0.4           0              0    0  equal, 5m ago               3m  yes              0.6ms  1.0 GiB
 
-Degraded: everything is served; a node or a copy is away, behind, or near a limit.
+Degraded: all keys are served, but a node or a replica is unavailable, lagging, or near a limit.
 
-!  n2 lost data (its directory was empty) and is being made whole: 420 of 1024 partitions
-   Means: what it cannot vouch for is read from the other replicas; until it is whole there is one
-          copy less.
-   Do:    keep the other nodes running until it is done; nothing else.
+!  n2 lost data (its directory was empty) and is rebuilding: 420 of 1024 partitions
+   Means: partitions not yet rebuilt are read from the other replicas; redundancy is reduced until
+          the rebuild completes.
+   Do:    keep the other nodes running until the rebuild completes.
 `,
     );
   });
@@ -233,21 +236,21 @@ Degraded: everything is served; a node or a copy is away, behind, or near a limi
       `
 Cluster shop: 4 nodes, 3 answer, N=3, epoch 1, Dure 0.1.0
 
-  NODE  ZONE  STATE      OTHERS SAY  PHI  KEEPS  IS OWED  LAG  REPAIR                HORIZON  WHOLE    P95  STORAGE
-  n1    a     up 3h 12m  alive       0.4      0        0    0  equal, 5m ago  4h, held by n4  yes    0.6ms  1.0 GiB
-  n2    b     up 3h 12m  alive       0.4      0        0    0  equal, 5m ago  4h, held by n4  yes    0.6ms  1.0 GiB
-  n3    c     up 3h 12m  alive       0.4      0        0    0  equal, 5m ago              3m  yes    0.6ms  1.0 GiB
-  n4    a     no answer  down        >99      -        0    0  -                           -  -      0.6ms  -
+  NODE  ZONE  STATE      PEER VIEW  PHI  HINTS HELD  HINTS PENDING  LAG  REPAIR                   HORIZON  REBUILT    P95  STORAGE
+  n1    a     up 3h 12m  alive      0.4           0              0    0  equal, 5m ago  4h, blocked by n4  yes      0.6ms  1.0 GiB
+  n2    b     up 3h 12m  alive      0.4           0              0    0  equal, 5m ago  4h, blocked by n4  yes      0.6ms  1.0 GiB
+  n3    c     up 3h 12m  alive      0.4           0              0    0  equal, 5m ago                 3m  yes      0.6ms  1.0 GiB
+  n4    a     no answer  down       >99           -              0    0  -                              -  -        0.6ms  -
 
-Degraded: everything is served; a node or a copy is away, behind, or near a limit.
+Degraded: all keys are served, but a node or a replica is unavailable, lagging, or near a limit.
 
 !  n4 is down, silent for 4h (n1, n2, n3 say)
-   Means: its keys are served by their other replicas, with one copy less.
-   Do:    start n4 again; it catches up by itself.
+   Means: its keys are served by their other replicas, with reduced redundancy.
+   Do:    start n4 again; it catches up automatically.
 
-!  the collection of deleted keys stands still in 200 partitions, for 4h, held up by n4: it is away
+!  tombstone garbage collection has been stalled in 200 partitions for 4h, blocked by n4: it is away
    (n1, n2 say)
-   Means: deletes stay correct and their traces pile up: they cost space and nothing else.
+   Means: deletes remain correct; tombstones accumulate, which only costs disk space.
    Do:    start n4 again.
 `,
     );
@@ -261,16 +264,17 @@ Degraded: everything is served; a node or a copy is away, behind, or near a limi
       `
 Cluster shop: 3 nodes, N=3, epoch 1, Dure 0.1.0
 
-  NODE  ZONE  STATE      OTHERS SAY     PHI  KEEPS  IS OWED  LAG  REPAIR         HORIZON  WHOLE    P95  STORAGE
-  n1    a     up 3h 12m  alive          0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
-  n2    b     up 3h 12m  unreached 1/2  0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
-  n3    c     up 3h 12m  alive          0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
+  NODE  ZONE  STATE      PEER VIEW        PHI  HINTS HELD  HINTS PENDING  LAG  REPAIR         HORIZON  REBUILT    P95  STORAGE
+  n1    a     up 3h 12m  alive            0.4           0              0    0  equal, 5m ago       3m  yes      0.6ms  1.0 GiB
+  n2    b     up 3h 12m  unreachable 1/2  0.4           0              0    0  equal, 5m ago       3m  yes      0.6ms  1.0 GiB
+  n3    c     up 3h 12m  alive            0.4           0              0    0  equal, 5m ago       3m  yes      0.6ms  1.0 GiB
 
-Degraded: everything is served; a node or a copy is away, behind, or near a limit.
+Degraded: all keys are served, but a node or a replica is unavailable, lagging, or near a limit.
 
-!  n1 does not reach n2, though n3 hears it
-   Means: the network between the two is cut or slow; each goes on with whom it reaches.
-   Do:    look at the network between n1 and n2.
+!  n1 cannot reach n2, although n3 can
+   Means: the network between the two is partitioned or slow; each continues with the nodes it can
+          reach.
+   Do:    check the network between n1 and n2.
 `,
     );
     Object.assign(cluster.view('n2', 'n1'), { reachable: false, seenThrough: 'n3' });
@@ -279,16 +283,17 @@ Degraded: everything is served; a node or a copy is away, behind, or near a limi
       `
 Cluster shop: 3 nodes, N=3, epoch 1, Dure 0.1.0
 
-  NODE  ZONE  STATE      OTHERS SAY     PHI  KEEPS  IS OWED  LAG  REPAIR         HORIZON  WHOLE    P95  STORAGE
-  n1    a     up 3h 12m  unreached 1/2  0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
-  n2    b     up 3h 12m  unreached 1/2  0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
-  n3    c     up 3h 12m  alive          0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
+  NODE  ZONE  STATE      PEER VIEW        PHI  HINTS HELD  HINTS PENDING  LAG  REPAIR         HORIZON  REBUILT    P95  STORAGE
+  n1    a     up 3h 12m  unreachable 1/2  0.4           0              0    0  equal, 5m ago       3m  yes      0.6ms  1.0 GiB
+  n2    b     up 3h 12m  unreachable 1/2  0.4           0              0    0  equal, 5m ago       3m  yes      0.6ms  1.0 GiB
+  n3    c     up 3h 12m  alive            0.4           0              0    0  equal, 5m ago       3m  yes      0.6ms  1.0 GiB
 
-Degraded: everything is served; a node or a copy is away, behind, or near a limit.
+Degraded: all keys are served, but a node or a replica is unavailable, lagging, or near a limit.
 
-!  n1 and n2 do not reach each other; others hear both
-   Means: the network between the two is cut or slow; each goes on with whom it reaches.
-   Do:    look at the network between n1 and n2.
+!  n1 and n2 cannot reach each other; other nodes reach both
+   Means: the network between the two is partitioned or slow; each continues with the nodes it can
+          reach.
+   Do:    check the network between n1 and n2.
 `,
     );
   });
@@ -304,28 +309,28 @@ Degraded: everything is served; a node or a copy is away, behind, or near a limi
       `
 Cluster shop: 3 nodes, 1 answer, N=3, epoch 1, Dure 0.1.0
 
-  NODE  ZONE  STATE      OTHERS SAY  PHI  KEEPS  IS OWED  LAG  REPAIR         HORIZON  WHOLE    P95  STORAGE
-  n1    a     up 3h 12m  -             -      0        -    -  equal, 5m ago       3m  yes        -  full
-  n2    b     no answer  down        >99      -        0    0  -                    -  -      0.6ms  -
-  n3    c     no answer  down        >99      -        0    0  -                    -  -      0.6ms  -
+  NODE  ZONE  STATE      PEER VIEW  PHI  HINTS HELD  HINTS PENDING  LAG  REPAIR         HORIZON  REBUILT    P95  STORAGE
+  n1    a     up 3h 12m  -            -           0              -    -  equal, 5m ago       3m  yes          -  full
+  n2    b     no answer  down       >99           -              0    0  -                    -  -        0.6ms  -
+  n3    c     no answer  down       >99           -              0    0  -                    -  -        0.6ms  -
 
-Critical: some requests fail now, or will before long.
+Critical: some requests are failing, or will fail soon.
 
 !! the storage of n1 is full
-   Means: it takes no writes, reads go on; writes that need this replica fail.
-   Do:    make room: writes resume by themselves.
+   Means: the node rejects writes and still serves reads; writes that need this replica fail.
+   Do:    free some disk space: writes resume automatically.
 
-!! too few nodes are reached for 1024 of 1024 partitions (100 % of the keys) (n1 says)
+!! too few nodes are reachable for 1024 of 1024 partitions (100 % of the keys) (n1 says)
    Means: requests on those keys that need a quorum fail; no data is lost.
-   Do:    start the nodes that are down, or mend the network between the nodes.
+   Do:    start the nodes that are down, or fix the network between the nodes.
 
 !  n2 is down, silent for 20s (n1 says)
-   Means: its keys have one copy less in reach.
-   Do:    start n2 again; it catches up by itself.
+   Means: its keys have one reachable replica fewer.
+   Do:    start n2 again; it catches up automatically.
 
 !  n3 is down, silent for 20s (n1 says)
-   Means: its keys have one copy less in reach.
-   Do:    start n3 again; it catches up by itself.
+   Means: its keys have one reachable replica fewer.
+   Do:    start n3 again; it catches up automatically.
 `,
     );
   });
@@ -338,17 +343,16 @@ Critical: some requests fail now, or will before long.
       `
 Cluster shop: 3 nodes, 2 answer, N=3, epoch 1, Dure 0.1.0
 
-  NODE  ZONE  STATE      OTHERS SAY  PHI  KEEPS  IS OWED  LAG  REPAIR         HORIZON  WHOLE    P95  STORAGE
-  n1    a     up 3h 12m  alive       0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
-  n2    b     no answer  alive       0.4      -        0    0  -                    -  -      0.6ms  -
-  n3    c     up 3h 12m  alive       0.4      0        0    0  equal, 5m ago       3m  yes    0.6ms  1.0 GiB
+  NODE  ZONE  STATE      PEER VIEW  PHI  HINTS HELD  HINTS PENDING  LAG  REPAIR         HORIZON  REBUILT    P95  STORAGE
+  n1    a     up 3h 12m  alive      0.4           0              0    0  equal, 5m ago       3m  yes      0.6ms  1.0 GiB
+  n2    b     no answer  alive      0.4           -              0    0  -                    -  -        0.6ms  -
+  n3    c     up 3h 12m  alive      0.4           0              0    0  equal, 5m ago       3m  yes      0.6ms  1.0 GiB
 
-Degraded: everything is served; a node or a copy is away, behind, or near a limit.
+Degraded: all keys are served, but a node or a replica is unavailable, lagging, or near a limit.
 
 !  n2 does not answer at 127.0.0.1:8372: no answer within 1 s
-   Means: the other nodes hear it, so its data is served; it cannot be looked at from here.
-   Do:    if this goes on, look at its process and log, and at the network from here to its HTTP
-          port.
+   Means: the other nodes reach it, so its data is served; only its status is unavailable from here.
+   Do:    if this persists, check its process and log, and the network from here to its HTTP port.
 `,
     );
   });
@@ -368,15 +372,15 @@ Degraded: everything is served; a node or a copy is away, behind, or near a limi
     golden(
       text.slice(text.indexOf('Critical')),
       `
-Critical: some requests fail now, or will before long.
+Critical: some requests are failing, or will fail soon.
 
 !! siblings cap reached: keys beginning with cart: (it has 32 siblings and the limit is 32) (n1, n2,
    n3 say)
-   Means: writes that would add a value to them are refused, 3 since start, the last 1.4s ago; no
-          value is cut, and other keys are not concerned.
-   Do:    make the clients that write those keys read first and hand the context back (DURE.GET key,
-          then DURE.SET key value CONTEXT context); the error of a refused write says how to mend
-          its key.
+   Means: writes that would add a sibling are rejected, 3 since start, the last 1.4s ago; no value
+          is discarded, and other keys are not affected.
+   Do:    make the clients that write those keys read first and pass the context back (DURE.GET key,
+          then DURE.SET key value CONTEXT context); the error of a rejected write explains how to
+          repair its key.
 `,
     );
   });
@@ -392,10 +396,10 @@ Critical: some requests fail now, or will before long.
       `
 Cluster shop: 3 nodes, N=3, epoch 1, Dure 0.1.0
 
-  NODE  ZONE  STATE      OTHERS SAY  PHI  KEEPS  IS OWED  LAG  REPAIR  HORIZON  WHOLE    P95  STORAGE
-  n1    a     up 3h 12m  alive       0.4      -        0    0  -             -  -      0.6ms  1.0 GiB
-  n2    b     up 3h 12m  alive       0.4      -        0    0  -             -  -      0.6ms  1.0 GiB
-  n3    c     up 3h 12m  alive       0.4      -        0    0  -             -  -      0.6ms  1.0 GiB
+  NODE  ZONE  STATE      PEER VIEW  PHI  HINTS HELD  HINTS PENDING  LAG  REPAIR  HORIZON  REBUILT    P95  STORAGE
+  n1    a     up 3h 12m  alive      0.4           -              0    0  -             -  -        0.6ms  1.0 GiB
+  n2    b     up 3h 12m  alive      0.4           -              0    0  -             -  -        0.6ms  1.0 GiB
+  n3    c     up 3h 12m  alive      0.4           -              0    0  -             -  -        0.6ms  1.0 GiB
 
 All is well.
 `,

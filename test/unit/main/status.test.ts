@@ -113,7 +113,7 @@ describe('dure status, asking', () => {
     writeFileSync(join(dataDir, 'cluster.json'), '{');
     const damaged = await ran({ dataDir });
     assert.equal(damaged.code, 1);
-    assert.match(damaged.complaints, /cluster\.json is damaged/);
+    assert.match(damaged.complaints, /cluster\.json is corrupt/);
   });
 
   it('finds the nodes by a configuration, and tells its problems', async () => {
@@ -143,9 +143,9 @@ describe('dure status, asking', () => {
     const mute = await served(() => {});
     const gone = await served((_, response) => response.destroy());
     for (const [port, why] of [
-      [text, /its answer is not JSON/],
+      [text, /the response is not JSON/],
       [missing, /answered HTTP 404/],
-      [other, /not a node of Dure/],
+      [other, /not a Dure node/],
       [mute, /no answer within 0\.2 s/],
       [gone, /./],
     ] as const) {
@@ -191,7 +191,7 @@ describe('dure status, asking', () => {
       [
         ['n1', 'n1', ''],
         ['n2', 'n2', ''],
-        ['n3', undefined, 'another node answers there: n2'],
+        ['n3', undefined, 'a different node answers at this address: n2'],
       ],
     );
   });

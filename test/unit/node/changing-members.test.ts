@@ -82,7 +82,9 @@ class Cluster extends TopologyCluster {
     return [...this.seats.values()].flatMap(({ events }) =>
       events
         .splice(0)
-        .filter((event) => /^member-|^peer-lost|clock-doubted|rumour|frame-damaged/.test(event)),
+        .filter((event) =>
+          /^member-|^peer-lost|clock-skew-detected|gossip-refuted|frame-damaged/.test(event),
+        ),
     );
   }
 }

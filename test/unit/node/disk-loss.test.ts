@@ -234,7 +234,7 @@ describe('an empty disk', () => {
     cluster.untilWhole('n1');
     assert.notEqual(cluster.actor('n1'), actorBefore);
     assert.equal(cluster.past('n1').generation, 1);
-    assert.ok(cluster.seat('n1').events.includes('disk-whole'));
+    assert.ok(cluster.seat('n1').events.includes('rebuild-completed'));
     assert.ok(cluster.past('n1').rowsTaken >= 40, `${cluster.past('n1').rowsTaken} rows`);
     cluster.advance(1500);
     assert.equal(cluster.seat('n1').storage.entries.has(readinessKey), false);

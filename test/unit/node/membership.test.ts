@@ -75,7 +75,7 @@ describe('incarnations', () => {
     cluster.advance(1500);
     const after = view(cluster, 'n1', 'n1').incarnation;
     assert.ok(after > before, `${after} after ${before}`);
-    assert.ok(cluster.seat('n1').events.includes('rumour-contradicted'));
+    assert.ok(cluster.seat('n1').events.includes('gossip-refuted'));
     for (const peer of ['n2', 'n3']) {
       assert.equal(view(cluster, peer, 'n1').incarnation, after);
       assert.equal(view(cluster, peer, 'n1').status, 'alive');

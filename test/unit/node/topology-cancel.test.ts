@@ -46,7 +46,7 @@ describe('a change that was forced on in phase copy', () => {
     cluster.until(() => others.every((id) => cluster.node(id).topology.epoch === 1002), 'the others know');
     const early = cluster.answered(cluster.ask('n3', { kind: 'cancel' }));
     assert.equal(early.error?.code, 'quorum-unreachable');
-    assert.match(early.error!.message, /not known of n2/);
+    assert.match(early.error!.message, /not confirmed for n2/);
     assert.deepEqual(cluster.epochs(), [3, 1002, 1002, 1002]);
     for (const other of others) {
       cluster.heal('n2', other);

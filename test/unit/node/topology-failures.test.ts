@@ -140,7 +140,7 @@ describe('a minority that is cut off', () => {
     );
     const refused = cluster.write('n3', 'key', 'value');
     assert.deepEqual([refused.error?.code, refused.error?.outcome], ['unavailable', 'fail']);
-    assert.match(refused.error!.message, /knows epoch 1 of the topology, and others epoch 100\d/);
+    assert.match(refused.error!.message, /is at topology epoch 1 and is fetching epoch 100\d/);
     cluster.untilSteady();
     cluster.mustWrite('n3', 'key', 'value');
     cluster.finish();

@@ -58,7 +58,7 @@ describe('a change', () => {
       const errors = calls.flatMap(({ error }) => error ?? []);
       assert.equal(errors.length, 1);
       assert.deepEqual([errors[0]!.code, errors[0]!.outcome], ['unavailable', 'fail']);
-      assert.match(errors[0]!.message, /another change is under way: weight n[12]/);
+      assert.match(errors[0]!.message, /another change is in progress: weight n[12]/);
       const steady = cluster.untilSteady();
       const weights = steady.members.map(({ weight }) => weight);
       assert.ok(`${weights}` === '1,3,1' || `${weights}` === '5,1,1', `${weights}`);
@@ -85,7 +85,7 @@ describe('a change', () => {
     // Another change waits for whoever is away.
     const early = cluster.answered(cluster.ask('n2', heavier));
     assert.deepEqual([early.error?.code, early.error?.outcome], ['quorum-unreachable', 'fail']);
-    assert.match(early.error!.message, /epoch 3, and this is not known of n3/);
+    assert.match(early.error!.message, /epoch 3, which is not confirmed for n3/);
     cluster.restart('n3');
     assert.equal(cluster.untilSteady().epoch, 3);
     cluster.mustBegin('n2', heavier);
@@ -213,8 +213,7 @@ describe('members that come and go', () => {
       return error === undefined ? 'begun' : `${error.code} ${error.outcome} ${error.message}`;
     };
     cluster.seat('n1').storage.evicts = true;
-    const refused =
-      /^invalid fail rows go by themselves here \(storage.evictionPolicy\).*nothing was changed$/;
+    const refused = /^invalid fail this cluster evicts rows \(storage.evictionPolicy\).*nothing was changed$/;
     assert.match(asked({ kind: 'leave', id: 'n4' }), refused);
     assert.match(asked({ kind: 'weight', id: 'n2', weight: 3 }), refused);
     assert.match(asked({ kind: 'join', member: pumpedMember('n5') }), refused);
@@ -233,7 +232,7 @@ describe('members that come and go', () => {
     const cluster = new TopologyCluster({ nodes: 4 });
     const alive = cluster.answered(cluster.ask('n1', { kind: 'remove', ids: ['n4'] }));
     assert.deepEqual([alive.error?.code, alive.error?.outcome], ['invalid', 'fail']);
-    assert.match(alive.error!.message, /n4 is reached/);
+    assert.match(alive.error!.message, /n4 is reachable/);
     cluster.remove('n4');
     cluster.mustBegin('n2', { kind: 'remove', ids: ['n4'] });
     assert.deepEqual(

@@ -61,7 +61,7 @@ it('an epoch that cannot be made is said to be so, and nobody ends of it', () =>
   const cluster = new PumpedCluster({ topology: last });
   cluster.advance(5000, 20);
   assert.equal(cluster.node('n1').topology.epoch, EPOCH_MAX);
-  const said = cluster.seat('n1').events.filter((event) => event === 'page-not-turned');
+  const said = cluster.seat('n1').events.filter((event) => event === 'topology-change-stalled');
   assert.equal(said.length, 1);
   cluster.mustWrite('n1', 'key', 'text');
   assert.equal(cluster.mustRead('n2', 'key'), 'text');

@@ -83,10 +83,10 @@ describe('verdict', () => {
       [one!.code, one!.severity, more.length, verdictOf([one!])],
       ['copies-few', 'degraded', 0, 'degraded'],
     );
-    assert.equal(one!.what, 'only one copy of the data is kept, on the only node; 3 are wanted');
-    assert.match(one!.action, /^let 2 more nodes join .* replicas: 1$/);
-    assert.match(only(2)[0]!.what, /^only 2 copies of the data are kept/);
-    assert.match(only(2)[0]!.action, /^let 1 more node join /);
+    assert.equal(one!.what, 'the data has only one replica, on the only node; 3 are configured');
+    assert.match(one!.action, /^add 2 more nodes .* replicas: 1$/);
+    assert.match(only(2)[0]!.what, /^the data has only 2 replicas/);
+    assert.match(only(2)[0]!.action, /^add 1 more node /);
     assert.deepEqual(
       only(1, (own) => {
         own.replicas = 1;
@@ -99,8 +99,8 @@ describe('verdict', () => {
         own.members.at(-1)!.state = 'joining';
       });
     assert.deepEqual(joins(3), [], 'the change tells of it');
-    assert.match(joins(2)[0]!.what, /^only one copy/);
-    assert.match(joins(2)[0]!.action, /^let 1 more node join /);
+    assert.match(joins(2)[0]!.what, /^the data has only one replica/);
+    assert.match(joins(2)[0]!.action, /^add 1 more node /);
   });
 
   it('a change under way: what each member still has to do, whom it waits for, and nothing of one that is quick', () => {
@@ -130,8 +130,8 @@ describe('verdict', () => {
     };
     assert.equal(as({}), 'change-under-way degraded n1, change-under-way degraded n3');
     assert.deepEqual(says({}), [
-      'the join of n3: n1 fetches, 320 of 512 partitions, about 1m to go',
-      'the join of n3: n3 fetches what it is to hold, or checks it',
+      'the join of n3: n1 has fetched 320 of 512 partitions, about 1m remaining',
+      'the join of n3: n3 is fetching or verifying its new partitions',
     ]);
     assert.equal(as({ sinceMs: CHANGE_QUIET_MS - 1 }), '');
     assert.equal(as({ busy: [] }), '');
@@ -148,7 +148,7 @@ describe('verdict', () => {
     assert.equal(as(enrol, joining), 'change-waits degraded n3');
     assert.deepEqual(says(enrol), ['the join of n3 waits for n3 to start']);
     assert.deepEqual(says({ ...enrol, busy: ['n2', 'n3'], waitsFor: [] }), [
-      'the join of n3: n2 does not reach n3 yet',
+      'the join of n3: n2 cannot reach n3 yet',
       'the join of n3: n3 starts',
     ]);
     const one = { busy: ['n2'], phase: 'switch', partitions: 0 } as const;
@@ -159,10 +159,10 @@ describe('verdict', () => {
       says({ ...one, kind: 'weight', nodes: ['n2'], cancelled: true }),
     ].map(([what]) => what!.split(': ')[0]);
     assert.deepEqual(kinds, [
-      'the leaving of n3',
+      'the decommissioning of n3',
       'the removal of n8, n9',
       'the replacement of n9 by n3',
-      'the new weight of n2, which was cancelled,',
+      'the weight change of n2, which was cancelled,',
     ]);
   });
 
@@ -215,7 +215,7 @@ describe('verdict', () => {
     Object.assign(own.past!, { whole: false, state: 'lost', vouched: 0, vouchedLoosely: 1024 });
     Object.assign(waiting.view('n1', 'n2'), { reachable: false });
     const rebuilding = reasonsOf(own, trusted).find(({ code }) => code === 'rebuilding')!;
-    assert.match(rebuilding.what, /0 of 1024 partitions, and 1024 as far as the nodes in reach know them/);
+    assert.match(rebuilding.what, /0 of 1024 partitions, and 1024 more from the reachable replicas only/);
     assert.match(rebuilding.action, /^start n2: /);
     for (const state of ['new', 'asking']) {
       assert.equal(

@@ -277,10 +277,7 @@ test('a client that goes on sending and never reads is closed, with a line in th
       client.send(command('BIG', `${100 * KiB}`).repeat(50_000));
       await until(() => fixture.server.connectionCount === 0, 'it is cut');
       const cut = fixture.log.find(({ event }) => event === 'client-output-over-soft-limit');
-      assert.match(
-        String(cut?.fields.meaning),
-        /took nothing of what it was sent for 50 ms; read replies while sending/,
-      );
+      assert.match(String(cut?.fields.meaning), /read nothing for 50 ms; read replies while sending/);
       assert.ok(Number(cut?.fields.outputBytes) >= 4 * MiB, 'much was buffered for it');
       assert.ok(Number(cut?.fields.outputBytes) < 8 * MiB);
     },

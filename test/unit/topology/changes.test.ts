@@ -121,15 +121,15 @@ describe('a join', () => {
   test('is refused for what is no member, and for an address that is taken', () => {
     const bad = (part: object, words: RegExp): void =>
       refuses(three, { kind: 'join', member: { ...memberOf(4), ...part } }, 'invalid', words);
-    bad({ id: 'a b' }, /is named by/);
-    bad({ id: '' }, /is named by/);
-    bad({ host: 'two words' }, /no host/);
+    bad({ id: 'a b' }, /a node ID is/);
+    bad({ id: '' }, /a node ID is/);
+    bad({ host: 'two words' }, /not a valid host/);
     bad({ weight: 0 }, /weight of n4 must be above 0/);
     bad({ weight: Number.NaN }, /weight of n4 must be above 0/);
     bad({ zone: '' }, /zone of n4/);
-    bad({ peerPort: 70_000 }, /70000 is no port/);
+    bad({ peerPort: 70_000 }, /70000 is not a valid port/);
     bad({ respPort: 7371 }, /port 7371 twice/);
-    bad({ host: '10.0.0.2' }, /10\.0\.0\.2:6371 cannot be an address of n4: it is one of n2/);
+    bad({ host: '10.0.0.2' }, /10\.0\.0\.2:6371 cannot be an address of n4: it belongs to n2/);
     bad({ host: '10.0.0.2', respPort: 1, peerPort: 2, httpPort: 6371 }, /10\.0\.0\.2:6371/);
   });
 
@@ -150,7 +150,12 @@ describe('a leave', () => {
     const steady = advanced(turned);
     assert.deepEqual(ids(steady), ['n1', 'n3', 'n4']);
     for (const topology of [copy, turned, steady]) isSo(topology, { kind: 'leave', id: 'n2' });
-    refuses(steady, { kind: 'leave', id: 'n9' }, 'invalid', /n9 is no member; the members are n1, n3, n4;/);
+    refuses(
+      steady,
+      { kind: 'leave', id: 'n9' },
+      'invalid',
+      /n9 is not a member; the members are n1, n3, n4;/,
+    );
   });
 
   test('below N is allowed and said', () => {
@@ -163,7 +168,7 @@ describe('a leave', () => {
   test('is refused to the last', () => {
     const one = foundingOfCount(1);
     refuses(one, { kind: 'leave', id: 'n1' }, 'invalid', /n1 is the last member/);
-    refuses(one, { kind: 'remove', ids: ['n1'] }, 'invalid', /somebody must stay/);
+    refuses(one, { kind: 'remove', ids: ['n1'] }, 'invalid', /at least one member must remain/);
   });
 });
 
@@ -172,13 +177,13 @@ describe('a change under way', () => {
   const copy = advanced(enrol);
 
   test('is named to whoever asks for another', () => {
-    const words = /join n4 \(change 99, phase copy, begun 1m ago\); wait for it, or cancel it/;
+    const words = /join n4 \(change 99, phase copy, started 1m ago\); wait for it, or cancel it/;
     refuses(copy, { kind: 'join', member: memberOf(5) }, 'unavailable', words);
     refuses(copy, { kind: 'leave', id: 'n1' }, 'unavailable', words);
     refuses(copy, { kind: 'weight', id: 'n1', weight: 2 }, 'unavailable', words);
     refuses(copy, { kind: 'replace', id: 'n1', member: memberOf(5) }, 'unavailable', words);
     refuses(advanced(copy), { kind: 'leave', id: 'n1' }, 'unavailable', /phase switch.*; wait for it;/);
-    const enrolling = /phase enrol, begun 1m ago\); wait for it, or cancel it/;
+    const enrolling = /phase enrol, started 1m ago\); wait for it, or cancel it/;
     refuses(enrol, { kind: 'weight', id: 'n4', weight: 2 }, 'unavailable', enrolling);
     refuses(enrol, { kind: 'leave', id: 'n4' }, 'unavailable', enrolling);
   });
@@ -193,8 +198,8 @@ describe('a change under way', () => {
       isSo(back, { kind: 'cancel' });
     }
     const back = cancelled(copy).topology;
-    refuses(advanced(copy), { kind: 'cancel' }, 'unavailable', /cannot be cancelled any more/);
-    refuses(three, { kind: 'cancel' }, 'invalid', /no change is under way/);
+    refuses(advanced(copy), { kind: 'cancel' }, 'unavailable', /can no longer be cancelled/);
+    refuses(three, { kind: 'cancel' }, 'invalid', /no change in progress/);
     const again = beginCopy(back, { kind: 'join', member: memberOf(4) });
     assert.equal(again.epoch, 6);
     // Tables of different epochs never have one number.
@@ -241,9 +246,9 @@ describe('members that are gone', () => {
     );
     const alone = foundingOf([memberOf(1), memberOf(2)], 64, 1);
     refuses(alone, { kind: 'remove', ids: ['n1'] }, 'invalid', /would lose their last replica/);
-    refuses(alone, { kind: 'replace', id: 'n1', member: memberOf(5) }, 'invalid', /nobody but n1 holds it/);
-    refuses(five, { kind: 'remove', ids: [] }, 'invalid', /say which members/);
-    refuses(five, { kind: 'remove', ids: ['n1', 'n9'] }, 'invalid', /n9 is no member/);
+    refuses(alone, { kind: 'replace', id: 'n1', member: memberOf(5) }, 'invalid', /only n1 holds it/);
+    refuses(five, { kind: 'remove', ids: [] }, 'invalid', /specify which members/);
+    refuses(five, { kind: 'remove', ids: ['n1', 'n9'] }, 'invalid', /n9 is not a member/);
   });
 
   test('in the middle of a change are asked nothing more, and taken out afterwards', () => {
@@ -341,10 +346,10 @@ describe('a replace', () => {
 
   test('is refused with a member, with itself, and of nobody', () => {
     refuses(three, { kind: 'replace', id: 'n1', member: memberOf(2) }, 'invalid', /n2 is a member already/);
-    refuses(three, { kind: 'replace', id: 'n1', member: memberOf(1) }, 'invalid', /just started again/);
-    refuses(three, { kind: 'replace', id: 'n9', member: memberOf(4) }, 'invalid', /n9 is no member/);
+    refuses(three, { kind: 'replace', id: 'n1', member: memberOf(1) }, 'invalid', /just restart it/);
+    refuses(three, { kind: 'replace', id: 'n9', member: memberOf(4) }, 'invalid', /n9 is not a member/);
     const taken = { ...memberOf(4), host: '10.0.0.2' };
-    refuses(three, { kind: 'replace', id: 'n1', member: taken }, 'invalid', /one of n2/);
+    refuses(three, { kind: 'replace', id: 'n1', member: taken }, 'invalid', /belongs to n2/);
   });
 });
 
@@ -357,7 +362,7 @@ describe('a weight', () => {
     isSo(steady, { kind: 'weight', id: 'n1', weight: 0.5 });
     isSo(begin(five, { kind: 'weight', id: 'n1', weight: 2 }), { kind: 'weight', id: 'n1', weight: 2 });
     refuses(five, { kind: 'weight', id: 'n1', weight: -1 }, 'invalid', /above 0/);
-    refuses(five, { kind: 'weight', id: 'n9', weight: 1 }, 'invalid', /no member/);
+    refuses(five, { kind: 'weight', id: 'n9', weight: 1 }, 'invalid', /not a member/);
   });
 });
 
@@ -369,12 +374,12 @@ describe('force', () => {
     assert.deepEqual([topology.phase, ids(topology)], ['copy', ['n4', 'n5']]);
     assert.match(
       warnings[0]!,
-      /partitions had no other owner: what only the members that are gone held is lost/,
+      /partitions had no other replica: data that only the removed members held is lost/,
     );
     assert.match(warnings[1]!, /Only 2 members will be left/);
     checkTopology(topology);
     isSo(topology, { kind: 'force', gone: ['n1', 'n2', 'n3'] });
-    refuses(five, { kind: 'force', gone: ids(five) }, 'invalid', /somebody must stay/);
+    refuses(five, { kind: 'force', gone: ids(five) }, 'invalid', /at least one member must remain/);
   });
 
   test('in the middle of a change leaves its tables as they are', () => {
@@ -442,7 +447,7 @@ test('a newcomer goes on alone when all the others are lost by force', () => {
 test('a change is not cancelled when nobody of before is left to go back to', () => {
   const copy = begin(foundingOfCount(1), { kind: 'join', member: memberOf(2) });
   const { topology } = forced(copy, ['n1'], 3, 0);
-  refuses(topology, { kind: 'cancel' }, 'invalid', /none of those who were there before/);
+  refuses(topology, { kind: 'cancel' }, 'invalid', /none of the members from before/);
 });
 
 test('epochs end where frames can carry them no more', () => {

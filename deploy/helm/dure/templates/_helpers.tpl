@@ -56,7 +56,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- $certificate := printf "/etc/dure-peers/%s" (default "authority.crt" $keys.certificate) -}}
 {{- $key := printf "/etc/dure-peers/%s" (default "authority.key" $keys.key) -}}
 {{- $_ = set $config "peers" (dict "authorityFile" $certificate "authorityKeyFile" $key) -}}
-{{- /* A node refuses an empty security setting. Here null asks for the default, which is TLS only. */ -}}
+{{- /* A node rejects an empty security setting. Here null asks for the default, which is TLS only. */ -}}
 {{- if kindIs "invalid" $config.insecure -}}
 {{- $_ = unset $config "insecure" -}}
 {{- end -}}
@@ -112,14 +112,14 @@ change in a running pod, so they always match its volumes.
 {{- fail "peers.secretName provides config.peers: set only one of them" -}}
 {{- end -}}
 {{- if and .Values.zone.fromPodLabel (gt (int .Values.founders) 1) -}}
-{{- fail "zone.fromPodLabel needs founders: 1: founders must agree on their zones before they run; those who join tell theirs" -}}
+{{- fail "zone.fromPodLabel needs founders: 1: bootstrap nodes must know each other's zones in advance, while joining nodes report their own" -}}
 {{- end -}}
 {{- if .Values.autoscaler.enabled -}}
 {{- if lt (int (default 3 .Values.autoscaler.settings.nodesMin)) (int .Values.founders) -}}
-{{- fail "autoscaler.settings.nodesMin must not be less than founders: a founder that left cannot come back" -}}
+{{- fail "autoscaler.settings.nodesMin must not be less than founders: a decommissioned bootstrap node cannot rejoin" -}}
 {{- end -}}
-{{- if or (eq (default "classic-level" (default (dict) .Values.config.storage).engine) "memory") (not .Values.persistence.enabled) -}}
-{{- fail "the autoscaler needs persistence and the engine classic-level: a node that left must remember that" -}}
+{{- if or (eq (default "disk" (default (dict) .Values.config.storage).engine) "memory") (not .Values.persistence.enabled) -}}
+{{- fail "the autoscaler needs persistence and the disk engine: a decommissioned node must record that it left" -}}
 {{- end -}}
 {{- end -}}
 {{- if and (ne (toString .Values.nodes) "") (lt (int .Values.nodes) (int .Values.founders)) -}}

@@ -21,7 +21,7 @@ metadata:
     {{- include "dure.labels" . | nindent 4 }}
 spec:
   replicas: 1
-  # Two would do no harm, and no good.
+  # A second replica would be harmless but useless.
   strategy:
     type: Recreate
   selector:

@@ -12,7 +12,7 @@ metadata:
   labels:
     {{- include "dure.labels" . | nindent 4 }}
 data:
-  # What all nodes have in common. Names and addresses come from the pod, by variables.
+  # Settings shared by all nodes. Names and addresses come from the pod's environment variables.
   common.yaml: |
     clusterName: {{ .Values.clusterName | quote }}
     replicas: {{ .Values.replicas }}
@@ -23,7 +23,7 @@ data:
       peer: {{ .Values.ports.peer }}
       http: {{ .Values.ports.http }}
     {{- include "dure.config" . | nindent 4 }}
-  # Who founds the cluster together; the same for every founder. None when it is one alone.
+  # The bootstrap nodes, identical for each of them. Omitted if there is only one.
   founders.yaml: |
     {{- if gt (int .Values.founders) 1 }}
     members:
@@ -37,24 +37,24 @@ data:
     {{- end }}
   start.sh: |
     #!/bin/sh
-    # Starts the node of this pod: a founder, or one that joins.
+    # Starts the node of this pod: a bootstrap node or a joining node.
     set -eu
-    # A label that is not there is an empty variable.
+    # A missing label yields an empty variable.
     [ -n "${DURE_ZONE:-}" ] || unset DURE_ZONE
-    # Of a pod with an address of IPv6 that is all addresses, 127.0.0.1 included.
+    # In a pod with an IPv6 address, this binds all addresses, including 127.0.0.1.
     case "${POD_IP:-}" in *:*) export DURE_BIND="::" ;; esac
     new=true
     [ ! -e /tmp/node.yaml ] || new=false
     cp /etc/dure/common.yaml /tmp/node.yaml
     if [ "${POD_NAME##*-}" -ge {{ int .Values.founders }} ]; then
-      # The volume may be that of a pod that left. In the pod that just left itself it stays: it must not join again.
+      # The volume may belong to a decommissioned node. The pod that just left keeps it, so that it does not rejoin.
       if $new; then dure autoscale pod-start --id "$POD_NAME" --volume /data || true; fi
       export DURE_JOIN="{{ join "," $joins }}"
     else
       {{- if gt (int .Values.founders) 1 }}
       cat /etc/dure/founders.yaml >> /tmp/node.yaml
       {{- else }}
-      # A founder that lost its disk must not found another cluster: it asks the one that was next to it.
+      # A bootstrap node that lost its disk must not create a second cluster: it asks a neighbouring pod.
       next="{{ include "dure.host" (dict "root" $root "ordinal" 1) }}:{{ .Values.ports.http }}"
       if [ ! -e /data/identity.json ] && node -e 'fetch(process.argv[1], { signal: AbortSignal.timeout(3000) }).then(() => process.exit(0), () => process.exit(1))' "http://$next/health/live"; then
         export DURE_JOIN="$next"
@@ -64,7 +64,7 @@ data:
     exec dure start --config /tmp/node.yaml
   stop.sh: |
     #!/bin/sh
-    # Before the pod ends: leave the cluster if there are to be fewer pods, else drain.
+    # Before the pod stops: decommission the node on scale-in, otherwise drain.
     {{- if .Values.stop.leaveWhenScaledDown }}
     dure pod-stop --node "127.0.0.1:{{ .Values.ports.http }}" --id "$POD_NAME" --kubernetes {{ $name }} --namespace {{ .Release.Namespace }} && exit 0
     {{- end }}

@@ -13,7 +13,7 @@ spec:
       app.kubernetes.io/component: node
   policyTypes: [Ingress]
   ingress:
-    # The nodes among themselves, and the autoscaler.
+    # Traffic between nodes, and from the autoscaler.
     - from:
         - podSelector:
             matchLabels:

@@ -1,5 +1,5 @@
 {{- if or .Values.autoscaler.enabled .Values.stop.leaveWhenScaledDown }}
-# The size of this one StatefulSet, and nothing else. Nodes read it before they stop; the autoscaler sets it.
+# Access to the scale of this StatefulSet only. Nodes read it before they stop; the autoscaler sets it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

@@ -1,4 +1,4 @@
-# One name for any node that is ready: for clients.
+# The client service: one name for all ready nodes.
 apiVersion: v1
 kind: Service
 metadata:
@@ -23,7 +23,7 @@ spec:
       port: {{ .Values.ports.http }}
       targetPort: http
 ---
-# A name for each pod, before it is ready too: founders must find each other to become ready.
+# A DNS name for each pod, even before it is ready: bootstrap nodes must find each other to become ready.
 apiVersion: v1
 kind: Service
 metadata:

@@ -16,7 +16,7 @@ spec:
   replicas: {{ int .Values.founders }}
   {{- end }}
   serviceName: {{ include "dure.headless" . }}
-  # A founder is ready when it reaches the others: they must be started together.
+  # A bootstrap node is ready only when it reaches the others, so they must start in parallel.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
@@ -33,21 +33,21 @@ spec:
   template:
     metadata:
       labels:
-        # Without the version of the chart: another one is no reason to restart a node.
+        # No chart version here: a new chart version alone must not restart the nodes.
         {{- include "dure.selector" . | nindent 8 }}
         app.kubernetes.io/component: node
         {{- with .Values.podLabels }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
       annotations:
-        # Another configuration is another pod, one after the other.
+        # A configuration change triggers a rolling restart.
         checksum/config: {{ include (print $.Template.BasePath "/configmap.yaml") . | sha256sum }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
       serviceAccountName: {{ include "dure.account" . }}
-      # A service called "dure" would bring variables such as DURE_PORT, which are no settings.
+      # A service called "dure" would inject variables such as DURE_PORT, which are not settings.
       enableServiceLinks: false
       automountServiceAccountToken: {{ .Values.stop.leaveWhenScaledDown }}
       terminationGracePeriodSeconds: {{ int .Values.stop.gracePeriodSeconds }}

@@ -65,7 +65,7 @@ export async function convert(options: ConvertOptions): Promise<void> {
   const kept = `the files of the earlier release stay in ${rows} and ${LEVELDB_FILES[0]}`;
   log.write('info', 'storage-conversion-began', {
     megabytes: megabytes(bytes),
-    meaning: `this release keeps rows in another form; ${kept}`,
+    meaning: `this release uses a new data format; ${kept}`,
   });
   const job = load({
     disk: new DirectoryDisk(draft),
@@ -111,8 +111,8 @@ export async function convert(options: ConvertOptions): Promise<void> {
     seconds: Math.round((performance.now() - began) / 1000),
     megabytes: megabytes(bytesOf(storeDirectory(dataDir))),
     meaning:
-      `${kept}: delete them when you are sure that you will not go back; a node that goes back to the earlier ` +
-      'release has only what was written up to now, and what other replicas bring it',
+      `${kept}: delete them when you are sure that you will not roll back; a node that is rolled back ` +
+      'has only the data written before this conversion, plus what it receives from other replicas',
   });
 }
 
@@ -121,9 +121,10 @@ function noSpace(rows: string, bytes: number, draft: string): CodedError {
   return new CodedError(
     'storage-full',
     'none',
-    `this release keeps rows in another form, and there is no space for a copy of ${rows} (about ${megabytes(bytes)} MB); ` +
-      'nothing was changed: free some space and start again; or, if other nodes hold these rows too, delete that folder and ' +
-      `${LEVELDB_FILES[0]} beside it, and they fill this node again`,
+    `this release uses a new data format, and there is no space for a copy of ${rows} (about ` +
+      `${megabytes(bytes)} MB); nothing was changed: free some space and start again; or, if other nodes ` +
+      `hold these rows too, delete that folder and ${LEVELDB_FILES[0]} beside it, and this node rebuilds ` +
+      'from them',
   );
 }
 

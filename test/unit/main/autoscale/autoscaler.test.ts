@@ -111,7 +111,7 @@ describe('the autoscaler', () => {
     assert.equal(waiting.reason, 'waiting for n4 to join');
     stage.topology.begin('join', ['n4']);
     const copying = await stage.look();
-    assert.match(copying.reason, /^join of n4: phase copy, begun .* ago, 5 of 20 partitions moved$/);
+    assert.match(copying.reason, /^join of n4: phase copy, started .* ago, 5 of 20 partitions moved$/);
     stage.topology.advance();
     await stage.look();
     stage.topology.advance();
@@ -166,7 +166,7 @@ describe('the autoscaler', () => {
     stage.topology.dark = true;
     const dark = await stage.look(10);
     assert.equal(dark.code, 'unknown');
-    assert.match(dark.reason, /no node tells the topology: 127\.0\.0\.1:1: nothing listens there/);
+    assert.match(dark.reason, /no node reports the topology: 127\.0\.0\.1:1: nothing listens there/);
     assert.deepEqual(machines.deeds, []);
   });
 

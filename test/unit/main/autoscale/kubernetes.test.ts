@@ -45,7 +45,10 @@ describe('the provisioner of Kubernetes', () => {
   });
 
   test('takes away the last pod only, once', async () => {
-    await assert.rejects(provisioner.remove('dure-1'), /dure-1 is not the last pod .* dure-2 would go/);
+    await assert.rejects(
+      provisioner.remove('dure-1'),
+      /dure-1 is not the last pod .* dure-2 would be deleted/,
+    );
     assert.equal(server.replicas, 3);
     await provisioner.remove('dure-2');
     await provisioner.remove('dure-2');
@@ -61,7 +64,7 @@ describe('the provisioner of Kubernetes', () => {
     assert.deepEqual(server.calls, ['GET', 'GET', 'PUT 409', 'GET']);
     server.meddle = () => server.set(6);
     // Another pod is the last one now: this one must not go.
-    await assert.rejects(provisioner.remove('dure-4'), /dure-5 would go in its place/);
+    await assert.rejects(provisioner.remove('dure-4'), /dure-5 would be deleted instead/);
     assert.equal(server.replicas, 6);
   });
 
@@ -93,7 +96,7 @@ describe('the provisioner of Kubernetes', () => {
 
   test('a number of pods that cannot be is not believed', async () => {
     server.set(1_000_000);
-    await assert.rejects(provisioner.list(), /tells 1000000 replicas/);
+    await assert.rejects(provisioner.list(), /reports 1000000 replicas/);
   });
 });
 

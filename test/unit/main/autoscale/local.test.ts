@@ -107,7 +107,7 @@ describe('dure dev on the command line', () => {
     assert.deepEqual([autoscale!.config.nodesMax, autoscale!.config.coolDownMs], [5, 3000]);
     assert.equal(parsed('--autoscale-dry-run').autoscale!.dryRun, true);
     assert.deepEqual(parsed('--nodes-max', '5').problems, [
-      { where: '--nodes-max', message: 'means something with --autoscale only' },
+      { where: '--nodes-max', message: 'requires --autoscale' },
     ]);
     assert.match(parsed('--autoscale', '--nodes-max', 'x').problems[0]!.message, /expected a whole number/);
   });

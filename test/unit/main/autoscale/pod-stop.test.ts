@@ -28,16 +28,16 @@ describe('a pod that ends', () => {
     assert.deepEqual(cluster.leaves, []);
   });
 
-  test('leaves if there are to be fewer, after the change that is under way', async () => {
+  test('leaves if there are to be fewer, after the change that is in progress', async () => {
     const cluster = new Hurrying(four);
     cluster.begin('weight', ['dure-0']);
     const told: string[] = [];
     assert.equal(await leaveIfExtra('dure-3', pods(3), cluster, (line) => told.push(line), 1), true);
     assert.deepEqual(cluster.leaves, ['dure-3']);
     assert.deepEqual(told, [
-      'weight of dure-0 is under way',
+      'weight of dure-0 is in progress',
       'dure-3 leaves',
-      'leave of dure-3 is under way',
+      'leave of dure-3 is in progress',
       'dure-3 has left',
     ]);
   });

@@ -60,7 +60,7 @@ describe('settings of the autoscaler', () => {
     );
     assert.match(problems[0]!.message, /did you mean "nodesMin"/);
     assert.match(problems[2]!.message, /expected a whole number from 1 to 100; found "three"/);
-    assert.match(load({ 'nodes-min': '10' }).problems[0]!.message, /floor is above the ceiling/);
+    assert.match(load({ 'nodes-min': '10' }).problems[0]!.message, /minimum is above the maximum/);
     assert.match(load({}, {}, '- 1\n').problems[0]!.message, /expected settings/);
     assert.match(
       loadAutoscale({ file: join(directory, 'none'), flags: new Map(), environment: {} }).problems[0]!
@@ -86,11 +86,11 @@ describe('lines of the autoscaler', () => {
   test('for people', () => {
     assert.equal(
       decisionLine(decision, { json: false, dryRun: true, at }),
-      '2026-11-21T12:00:00.000Z grow (dry run): 0.90 cores a node on 3 nodes, above the target of 0.70 cores for 0ms [0.90 cores (129 %)]\n',
+      '2026-11-21T12:00:00.000Z grow (dry run): 0.90 cores per node on 3 nodes, above the target of 0.70 cores for 0ms [0.90 cores (129 %)]\n',
     );
     const line = (deed: Parameters<typeof deedLine>[0]): string =>
       deedLine(deed, { json: false, dryRun: false, at }).slice(25);
-    assert.equal(line({ action: 'add', node: 'n4', error: '' }), 'n4 was asked for\n');
+    assert.equal(line({ action: 'add', node: 'n4', error: '' }), 'n4 was requested\n');
     assert.equal(line({ action: 'add', node: '', error: 'no' }), 'add failed: no\n');
     assert.equal(line({ action: 'leave', node: 'n4', error: 'no' }), 'leave n4 failed: no\n');
   });
