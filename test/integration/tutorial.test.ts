@@ -1,0 +1,63 @@
+/**
+ * Follows docs/start/tutorial.md: runs its application and each command of its `console` blocks against a real cluster, and
+ * compares their output with the page. Only the ports and the paths of programs are replaced.
+ */
+
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { test } from 'node:test';
+import { TestCluster } from '../support/cluster.ts';
+import { textOf } from '../support/guide.ts';
+import { freePortBase } from '../support/ports.ts';
+import { DURE, run, Started } from '../support/process.ts';
+import { skipWithout } from '../support/tools.ts';
+
+const skip = skipWithout('redis-cli') || (spawnSync('curl', ['--version']).error && 'curl is not installed');
+
+/** Runs each `$ command` of a block in a shell, and checks that it prints the lines that follow it. */
+async function checkSession(block: string, cwd: string): Promise<void> {
+  const env = { PATH: `${dirname(process.execPath)}:${process.env.PATH}`, no_proxy: '127.0.0.1' };
+  for (const step of block.split(/^\$ /m).slice(1)) {
+    const [command, ...expected] = step.trim().split('\n') as [string, ...string[]];
+    // With --no-raw, redis-cli formats replies as it does in a terminal.
+    const line = command
+      .replace('npx dure', DURE.map((word) => `'${word}'`).join(' '))
+      .replace('redis-cli', 'redis-cli --no-raw');
+    const { code, stdout, stderr } = await run(['sh', '-c', line], { cwd, env });
+    assert.equal(code, 0, `${command}\n${stdout}\n${stderr}`);
+    if (expected.length > 0) assert.deepEqual(stdout.trim().split('\n'), expected, command);
+  }
+}
+
+test('the application of the tutorial survives a killed node', { skip }, async (context) => {
+  const cluster = await TestCluster.start({ isPatient: true });
+  const directory = mkdtempSync(join(tmpdir(), 'dure-tutorial-'));
+  let application: Started | undefined;
+  context.after(async () => {
+    await application?.end();
+    await cluster.close();
+    rmSync(directory, { recursive: true, force: true });
+  });
+  symlinkSync(cluster.directory, join(directory, '.dure'));
+
+  const httpPort = await freePortBase(1);
+  const page = textOf('docs/start/tutorial.md')
+    .replace(/\b637([1-3])\b/g, (_, node: string) => String(cluster.respPort(Number(node) - 1)))
+    .replace(/\b3000\b/g, String(httpPort));
+  const blocks = [...page.matchAll(/^```(console|js)\n(.*?)^```$/gms)];
+  assert.ok(blocks.length >= 5, `${blocks.length} blocks`);
+
+  for (const [, language, block] of blocks) {
+    if (language === 'console') {
+      await checkSession(block!, directory);
+      continue;
+    }
+    const source = block!.replace("'ioredis'", JSON.stringify(import.meta.resolve('ioredis')));
+    writeFileSync(join(directory, 'notes.mjs'), source);
+    application = new Started([process.execPath, 'notes.mjs'], { cwd: directory });
+    await application.says(/listening/);
+  }
+});
