@@ -1,8 +1,7 @@
 /**
- * The measured parts of docs/concepts/consistency.md: the tables of what each policy does while the network is cut
- * (`npm run presets:table`), and the transcripts of the experiments in examples/consistency
- * (`npm run consistency:doc`, which also makes the tables). Tests run the same and compare, so the page cannot
- * tell what the system does not do.
+ * Generates the measured parts of docs/concepts/consistency.md: the tables of each policy's behaviour in a network
+ * partition (`npm run presets:table`), and the transcripts of the experiments in examples/consistency
+ * (`npm run consistency:doc`, which also generates the tables). Tests repeat the runs and compare them with the page.
  */
 
 import { spawnSync } from 'node:child_process';
@@ -15,7 +14,7 @@ const file = fileURLToPath(new URL('../docs/concepts/consistency.md', import.met
 const tablesPart = 'what each policy does: made by npm run presets:table';
 const experimentTimeoutMs = 120_000;
 
-/** The experiments, by the names of their files in examples/consistency. */
+/** File names of the experiments in examples/consistency. */
 export const EXPERIMENTS: readonly string[] = [
   '01-quorum',
   '02-partition',
@@ -28,8 +27,8 @@ export const EXPERIMENTS: readonly string[] = [
 ];
 
 /**
- * A transcript without what differs from run to run: times that were measured, and the reasons of errors (a node
- * that does not answer may be found out by its silence or by the deadline of the request).
+ * Masks what varies between runs: measured times, and the reasons given in errors (an unresponsive node may be
+ * detected by the failure detector or by the request's deadline).
  */
 export function comparable(transcript: string): string {
   return transcript
@@ -47,30 +46,30 @@ export function experimentFile(name: string): string {
   return fileURLToPath(new URL(`../examples/consistency/${name}.ts`, import.meta.url));
 }
 
-interface Place {
+interface Span {
   readonly from: number;
   readonly to: number;
 }
 
-function placeOf(document: string, part: string): Place {
+function spanOf(document: string, part: string): Span {
   const begin = `<!-- ${part} -->\n`;
   const from = document.indexOf(begin);
   const to = document.indexOf('\n<!-- end -->', from);
-  if (from < 0 || to < 0) throw new Error(`docs/concepts/consistency.md lacks the marks of "${part}"`);
+  if (from < 0 || to < 0) throw new Error(`docs/concepts/consistency.md lacks the markers of "${part}"`);
   return { from: from + begin.length, to };
 }
 
 function partOf(document: string, part: string): string {
-  const { from, to } = placeOf(document, part);
+  const { from, to } = spanOf(document, part);
   return document.slice(from, to).trim();
 }
 
 function withPart(document: string, part: string, text: string): string {
-  const { from, to } = placeOf(document, part);
+  const { from, to } = spanOf(document, part);
   return `${document.slice(0, from)}\n${text}\n${document.slice(to)}`;
 }
 
-/** The tables as the page has them. */
+/** Returns the tables that are currently in the page. */
 export function documentedTables(document: string): string {
   return partOf(document, tablesPart);
 }
@@ -79,7 +78,7 @@ function transcriptPart(name: string): string {
   return `transcript of ${name}`;
 }
 
-/** The transcript of an experiment as the page has it. */
+/** Returns the transcript of an experiment that is currently in the page. */
 export function documentedTranscript(document: string, name: string): string {
   return partOf(document, transcriptPart(name))
     .replace(/^```text\n/, '')

@@ -1,6 +1,6 @@
 /**
- * Siblings: concurrent writes are kept side by side until somebody who has seen them writes one value in their
- * place. What he has seen travels in the causal context that a read gives and the write hands back.
+ * Siblings: concurrent writes are all kept until a client that has read them writes a replacement. The causal
+ * context, returned by a read and passed to the next write, records which values the client has seen.
  *
  * `npx node examples/consistency/03-siblings.ts`
  */
@@ -14,9 +14,7 @@ await Lab.run({ policies }, async (lab) => {
   const write = (node: number, value: string, context: string): Promise<unknown> =>
     lab.type(node, 'DURE.SET', key, value, 'CONTEXT', context);
 
-  lab.say(
-    'Two clients read the same cart, and each writes it back with one thing more. No fault, just bad luck.',
-  );
+  lab.say('Two clients read the same cart, and each adds an item.');
   await lab.type(1, 'SET', key, 'eggs');
   const byAnn = await lab.typeGet(1, key);
   await lab.quiet();
@@ -25,17 +23,15 @@ await Lab.run({ policies }, async (lab) => {
   await write(2, 'eggs+tea', byBob);
 
   await lab.quiet();
-  lab.say('Neither had seen what the other wrote, so both are there. Both had seen "eggs", so that is gone.');
+  lab.say('The writes are concurrent, so both are kept. Both replace "eggs".');
   const both = await lab.typeGet(3, key);
 
-  lab.say(
-    'Whoever reads both can merge them. The context says what was seen, and that is what the write replaces.',
-  );
+  lab.say('A client merges the siblings and writes with their context.');
   await write(3, 'eggs+milk+tea', both);
   await lab.quiet();
   await lab.typeGet(1, key);
 
-  lab.say('The same over a cut network, where each side does not know of the other.');
+  lab.say('The same happens across a network partition.');
   const before = await lab.typeGet(2, key);
   await lab.cut([1, 2], [3]);
   await write(1, 'eggs+milk+tea+jam', before);
@@ -43,19 +39,15 @@ await Lab.run({ policies }, async (lab) => {
   await lab.heal();
   const after = await lab.typeGet(2, key);
 
-  lab.say(
-    'A plain GET can show one value only: the newest by the clock. (SIBLINGS-READ=ERROR makes it refuse instead.)',
-  );
+  lab.say('GET returns only the newest sibling.');
   await lab.type(2, 'GET', key);
 
-  lab.say('A write without a context has seen nothing, so it replaces nothing: one sibling more.');
+  lab.say('A write without a context replaces nothing.');
   await lab.type(2, 'SET', key, 'soap');
   await lab.quiet();
   await lab.typeGet(2, key);
 
-  lab.say(
-    'A delete with the context from before deletes what that client saw, and not the soap it never saw.',
-  );
+  lab.say('A delete removes only the values that its context covers.');
   await lab.type(1, 'DURE.DEL', key, 'CONTEXT', after);
   await lab.quiet();
   await lab.typeGet(3, key);

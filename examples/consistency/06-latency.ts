@@ -1,6 +1,6 @@
 /**
- * The other half of PACELC: without any fault, consistency costs waiting. Every link is made slow, as between data
- * centres, and the presets are timed.
+ * The "else" half of PACELC: on a healthy network, consistency costs latency. Every link is delayed, as between
+ * data centres, and each policy is timed.
  *
  * `npx node examples/consistency/06-latency.ts`
  */
@@ -8,11 +8,11 @@
 import { Lab } from '../../test/nemesis/lab.ts';
 import type { Answer } from '../../test/nemesis/terminal.ts';
 
-/** One way, milliseconds. */
+/** One-way delay, in milliseconds. */
 const linkMs = 40;
 const repeats = 15;
 
-/** The presets, with what their numbers are, and two by number. */
+/** The four presets and two explicit quorums, each with its R and W. */
 const policies: readonly (readonly [policy: string, r: number, w: number])[] = [
   ['PA/EL', 1, 1],
   ['PA/EC', 2, 2],
@@ -23,9 +23,9 @@ const policies: readonly (readonly [policy: string, r: number, w: number])[] = [
 ];
 
 await Lab.run({}, async (lab) => {
-  lab.say(`From now on what one node sends to another arrives ${linkMs} ms later, so a question and its answer
-    take ${2 * linkMs} ms. The client sits beside n1, which has a replica of the key. The quickest and the median of
-    ${repeats} requests:`);
+  lab.say(
+    `A round trip between nodes now takes ${2 * linkMs} ms. ${repeats} requests each to n1, a replica of the key:`,
+  );
   for (const from of [1, 2, 3]) {
     for (const to of [1, 2, 3]) if (from !== to) lab.slow(from, to, linkMs);
   }
@@ -37,9 +37,7 @@ await Lab.run({}, async (lab) => {
     const times = [write.best, write.median, read.best, read.median].map(ms);
     lab.show(`${policy.padEnd(14)}  3,${r},${w}   ${times.join('   ')}`);
   }
-  lab.say(`EL: one replica is enough, and n1 is one. EC: one other node is asked, one round trip. A strict write with
-    R+W>N goes through the node that leads the key's slot: here that is n1, and from elsewhere the way to it comes on top.
-    R=1 W=3 STRICT sees to it that all three replicas hold what a read answers, so its reads wait too.`);
+  lab.say("n1 leads the key's slot. At another node, a linearizable write also pays the hop to n1.");
 });
 
 interface Times {

@@ -1,6 +1,6 @@
 /**
- * The third kind of answer. A write that was sent, and whose acknowledgements do not come, is neither done nor not
- * done as far as anybody can tell. An honest store says so.
+ * Unknown outcomes. If a write was sent and its acknowledgements do not arrive, the coordinator cannot know whether
+ * it will take effect, and replies UNKNOWN.
  *
  * `npx node examples/consistency/08-unknown.ts`
  */
@@ -16,23 +16,21 @@ await Lab.run({ policies }, async (lab) => {
   for (const key of keys) await lab.type(1, 'SET', key, 'before');
 
   await lab.cutSilently([1, 2], [3]);
-  lab.say(`Nothing arrives any more and nothing says so: until n3 has noticed, it sends as ever. Three writes, at
-    once: all had sent their values when they found that nobody answers.`);
+  lab.say('n3 has not detected the fault yet. It sends three concurrent writes, which time out.');
   await lab.typeAtOnce([3, 'SET session:a bob'], [3, 'SET item:a bob'], [3, 'SET seat:a bob']);
 
   await lab.noticed([1, 2], [3]);
-  lab.say(
-    `Now n3 has noticed, and refuses at once what it cannot do. On the other side nothing has changed.`,
-  );
+  lab.say('Now n3 has detected it, and rejects writes at once.');
   await lab.type(3, 'SET', 'session:a', 'eve');
   for (const key of keys) await read(1, key);
 
-  lab.say('A read with R=1 on n3 sees what was never acknowledged, and what nobody else has.');
+  lab.say('A read with R=1 sees the unacknowledged write.');
   await read(3, 'item:a');
 
   await lab.heal();
-  lab.say(`What was UNKNOWN came true: n3 had kept it, and handed it on. Had somebody written seat:a
-    on the other side meanwhile, it would have come to nothing. What was refused is nowhere. After UNKNOWN read the key, or send the same SET again, which does no harm; but not the same INCR.`);
+  lab.say(
+    'The UNKNOWN writes took effect; the rejected one did not. A write to seat:a on the majority side would have discarded the UNKNOWN one.',
+  );
   for (const key of keys) {
     for (const node of [1, 2, 3]) await read(node, key);
   }

@@ -1,9 +1,9 @@
 /**
- * What each policy does while the network is cut, found out by doing it: real nodes, links cut, a write and a
- * read on each side, and a look at what is there when the network is whole again.
+ * Measures each policy's behaviour in a network partition: starts real nodes, partitions them, writes and reads on
+ * each side, heals the network, and reads again.
  *
- * Every policy has keys of its own, so all policies go through the same cut of the same cluster. Each side writes
- * a value of its own, one side after the other, so that the last side's write is the later one.
+ * Each policy has its own keys, so one network partition tests all policies. The sides write distinct values in
+ * order, so the last side's write has the greatest timestamp.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -12,7 +12,7 @@ import type { RespValue } from '../../src/resp/value.ts';
 import { Lab, type Side } from '../../test/nemesis/lab.ts';
 import { replyText } from '../../test/nemesis/terminal.ts';
 
-/** The policies of the table: the presets, others by number, and siblings. */
+/** The policies of the table: the presets, explicit quorums, and siblings. */
 export const POLICIES: readonly string[] = [
   'PA/EL',
   'PA/EC',
@@ -28,9 +28,9 @@ export const POLICIES: readonly string[] = [
   'PC/EC SIBLINGS',
 ];
 
-/** A cut of a cluster. */
+/** A network partition of a cluster. */
 export interface Situation {
-  /** As the table heads it: `2|1`. */
+  /** The table's heading, such as `2|1`. */
   readonly name: string;
   readonly nodes: number;
   readonly sides: readonly Side[];
@@ -52,38 +52,38 @@ export const SITUATIONS: readonly Situation[] = [
   },
 ];
 
-/** What a side of the cut was told. */
+/** The replies that one side of the network partition received. */
 export interface SideOutcome {
   /** `ok`, or the code of the error. */
   readonly write: string;
-  /** `own`: the value this side wrote; `old`: the one from before the cut; or the code of the error. */
+  /** `own`: the value this side wrote; `old`: the value from before the fault; or the code of the error. */
   readonly read: string;
 }
 
 export interface Outcome {
   readonly sides: readonly SideOutcome[];
-  /** What every node shows after healing: `old`, or the side whose value it is (from 1), or several: siblings. */
+  /** What every node returns after healing: `old`, or the side whose value it is (from 1), or several: siblings. */
   readonly healed: string;
 }
 
 /** By policy, then by the name of the situation. */
 export type Measured = ReadonlyMap<string, ReadonlyMap<string, Outcome>>;
 
-/** So many keys a policy, which lie in different places of the ring and must all come to the same. */
-const keysOfPolicy = 4;
-/** Candidates looked at for keys with the wanted number of replicas on each side. */
+/** Keys per policy. They lie at different ring positions and must all have the same outcome. */
+const keysPerPolicy = 4;
+/** Maximum number of keys to try when searching for the required number of replicas on each side. */
 const candidatesMax = 200;
-/** After writes, until all replicas that can be reached have them, also those that were not waited for. */
+/** Pause after writes, so that they reach every reachable replica and not only the first W. */
 const pauseMs = 250;
 
-/** Goes through all situations. Takes about half a minute. */
+/** Measures all situations. Takes about half a minute. */
 export async function measure(): Promise<Measured> {
   const measured = new Map<string, Map<string, Outcome>>(POLICIES.map((policy) => [policy, new Map()]));
   const policies = Object.fromEntries(POLICIES.map((policy, i) => [prefixOf(i), policy]));
   for (const nodes of new Set(SITUATIONS.map((situation) => situation.nodes))) {
     await Lab.run({ nodes, policies, print: () => {} }, async (lab) => {
       for (const situation of SITUATIONS.filter((each) => each.nodes === nodes)) {
-        await goThrough(lab, situation, measured);
+        await measureSituation(lab, situation, measured);
       }
     });
   }
@@ -98,12 +98,12 @@ interface Trial {
   readonly policy: string;
   readonly key: string;
   readonly isSiblings: boolean;
-  /** The causal context read before the cut, for siblings: what a side writes replaces what was there. */
+  /** For siblings: the causal context read before the fault, so that each side's write replaces the old value. */
   context: string;
   readonly sides: SideOutcome[];
 }
 
-async function goThrough(
+async function measureSituation(
   lab: Lab,
   situation: Situation,
   measured: ReadonlyMap<string, Map<string, Outcome>>,
@@ -117,7 +117,7 @@ async function goThrough(
   }
   for (const trial of trials) {
     const { text } = await lab.ask(1, 'SET', trial.key, 'old');
-    if (text !== 'OK') throw new Error(`${trial.policy}: the write before the cut: ${text}`);
+    if (text !== 'OK') throw new Error(`${trial.policy}: the write before the network partition: ${text}`);
   }
   await delay(pauseMs);
   for (const trial of trials) {
@@ -146,16 +146,16 @@ async function goThrough(
   }
 }
 
-/** Keys with as many replicas on each side as the situation wants. */
+/** Finds keys that have the situation's number of replicas on each side. */
 async function keysFor(lab: Lab, prefix: string, situation: Situation): Promise<string[]> {
   const keys: string[] = [];
-  for (let i = 0; i < candidatesMax && keys.length < keysOfPolicy; i++) {
+  for (let i = 0; i < candidatesMax && keys.length < keysPerPolicy; i++) {
     const key = `${prefix}${i}`;
     const replicas = await lab.replicasOf(key);
     const counts = situation.sides.map((side) => side.filter((node) => replicas.includes(node)).length);
     if (counts.every((count, side) => count === situation.replicas[side])) keys.push(key);
   }
-  if (keys.length < keysOfPolicy) throw new Error(`too few keys for ${situation.name}`);
+  if (keys.length < keysPerPolicy) throw new Error(`too few keys for ${situation.name}`);
   return keys;
 }
 
@@ -168,7 +168,7 @@ async function writeAt(lab: Lab, trial: Trial, side: Side, value: string): Promi
   return code === '' ? 'ok' : code;
 }
 
-/** Reads through each node of the side: they must say the same. */
+/** Reads through each node of the side: they must agree. */
 async function readAt(lab: Lab, trial: Trial, side: Side, value: string): Promise<string> {
   const reads = new Set<string>();
   for (const node of side) {
@@ -178,7 +178,7 @@ async function readAt(lab: Lab, trial: Trial, side: Side, value: string): Promis
   return [...reads].join(' or ');
 }
 
-/** What is there at the end, through each node; siblings all. */
+/** Reads the final value, with all siblings, through each node. */
 async function healedOf(lab: Lab, trial: Trial): Promise<string> {
   const seen = new Set<string>();
   for (const { index } of lab.cluster.nodes) {
@@ -195,7 +195,7 @@ interface Versions {
 
 async function versionsAt(lab: Lab, node: number, key: string): Promise<Versions> {
   const { reply } = await lab.ask(node, 'DURE.GET', key);
-  // In RESP2 names and values come in turn: context, …, values, ….
+  // In RESP2 field names and values alternate: context, …, values, ….
   const [, context, , values] = Array.isArray(reply) ? (reply as RespValue[]) : [];
   if (!(context instanceof Uint8Array)) throw new Error(`DURE.GET ${key}: ${replyText(reply)}`);
   return { context: utf8Text(context), values: (values as RespValue[]).map(replyText) };

@@ -1,29 +1,29 @@
-/** The measured behaviour of policies during and after a cut, as tables for docs/concepts/consistency.md. */
+/** Formats the measured behaviour of policies in a network partition as tables for docs/concepts/consistency.md. */
 
 import { type Measured, type Outcome, POLICIES, SITUATIONS, type Situation } from './measure.ts';
 
-/** What is seen after healing, in words, and what was acknowledged and is not seen. */
+/** Describes the value after healing, and any acknowledged write that was lost. */
 function healedText(outcome: Outcome, situation: Situation): string {
   const names = situation.sides.map((_, i) => `side ${i + 1}`);
   const seen = outcome.healed.split(' + ');
   const shown = seen.length > 1 ? `${seen.join(' and ')}, as siblings` : outcome.healed;
   const lost = names.filter((name, i) => outcome.sides[i]!.write === 'ok' && !seen.includes(name));
-  return lost.length === 0 ? shown : `${shown}; ${lost.join(' and ')} lost: earlier`;
+  return lost.length === 0 ? shown : `${shown}; ${lost.join(' and ')} lost`;
 }
 
 function codeText(outcome: string): string {
   return /^[A-Z]+$/.test(outcome) ? `\`${outcome}\`` : outcome;
 }
 
-/** One table a situation: policies down, sides across. */
+/** Formats one situation: a row for each policy, two columns for each side. */
 function tableOf(measured: Measured, situation: Situation): string {
-  const heads = situation.sides.flatMap((side, i) => {
+  const headers = situation.sides.flatMap((side, i) => {
     const nodes = side.map((node) => `n${node}`).join(' ');
     return [`side ${i + 1} (${nodes}): write`, 'read'];
   });
   const lines = [
-    `| ${['Policy', ...heads, 'seen by all after healing'].join(' | ')} |`,
-    `|${'---|'.repeat(heads.length + 2)}`,
+    `| ${['Policy', ...headers, 'after healing'].join(' | ')} |`,
+    `|${'---|'.repeat(headers.length + 2)}`,
   ];
   for (const policy of POLICIES) {
     const outcome = measured.get(policy)!.get(situation.name)!;

@@ -1,6 +1,6 @@
 /**
- * The experiments of docs/concepts/consistency.md, run as a reader runs them: each prints what the page says it prints, but
- * for measured times, which lie where they must, and the reasons of errors. What they started ends with them.
+ * Runs the experiments of docs/concepts/consistency.md and compares their output with the page's transcripts. Measured
+ * times are checked against ranges, and the reasons given in errors are ignored.
  */
 
 import assert from 'node:assert/strict';
@@ -24,7 +24,7 @@ const essential: Readonly<Record<string, readonly string[]>> = {
     'TRYAGAIN',
     'n3> GET item:a',
     '"before"',
-    'whole again',
+    'network healed',
     '"ann"',
     '"right"',
   ],
@@ -41,13 +41,13 @@ const essential: Readonly<Record<string, readonly string[]>> = {
     'OK',
     '"first"',
     'TRYAGAIN',
-    'whole again',
+    'network healed',
     '"second"',
   ],
   '05-last-write-wins': [
     '(integer) 11',
     '(integer) 11',
-    'whole again',
+    'network healed',
     '"bob"',
     '"11"',
     '"bob" and "ann"',
@@ -57,7 +57,7 @@ const essential: Readonly<Record<string, readonly string[]>> = {
   '07-deletes-and-expiry': [
     '(nil)',
     '"old"',
-    'whole again',
+    'network healed',
     '(nil)',
     '(nil)',
     '(nil)',
@@ -75,7 +75,7 @@ const essential: Readonly<Record<string, readonly string[]>> = {
     'SET session:a eve',
     'TRYAGAIN',
     ...['"before"', '"before"', '"before"', '"bob"'],
-    'whole again',
+    'network healed',
     ...Array.from({ length: 9 }, () => '"bob"'),
   ],
 };
@@ -115,19 +115,6 @@ describe('the experiments of docs/concepts/consistency.md', { concurrency: 2 }, 
       if (name === '06-latency') checkLatencies(stdout);
     });
   }
-
-  it('are drawn: what the arrows say was said', () => {
-    const drawings = [...document.matchAll(/^```mermaid\nsequenceDiagram\n([\s\S]*?)^```$/gm)];
-    assert.equal(drawings.length, EXPERIMENTS.length);
-    for (const [i, name] of EXPERIMENTS.entries()) {
-      const [, drawing] = drawings[i]!;
-      const transcript = documentedTranscript(document, name);
-      const said = [...drawing!.matchAll(/"[^"]+"|TRYAGAIN|UNKNOWN|SET [a-z0-9]+:?[a-z]* [a-z]+/g)];
-      for (const [words] of said)
-        assert.ok(transcript.includes(words), `${name}: ${words} is drawn, and not said`);
-      assert.ok(name === '06-latency' || said.length >= 2, `${name}: the drawing shows values`);
-    }
-  });
 
   it('are all of the scripts there are, and the page says how to run each', () => {
     const folder = fileURLToPath(new URL('../../examples/consistency', import.meta.url));

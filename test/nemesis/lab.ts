@@ -201,9 +201,9 @@ export class Lab {
       }
     }
     const names = all.map((node) => sideOf(sides, node).map(nameOf).join(' '));
-    const how = mode === 'silent' ? ', silently' : '';
+    const how = mode === 'silent' ? 'silent ' : '';
     this.#print('');
-    this.#print(`=== the network is cut${how}: ${[...new Set(names)].join(' | ')} ===`);
+    this.#print(`=== ${how}network partition: ${[...new Set(names)].join(' | ')} ===`);
   }
 
   #numbers(): number[] {
@@ -221,7 +221,7 @@ export class Lab {
     await this.cluster.healAll();
     await this.cluster.linked(patienceMs);
     this.#print('');
-    this.#print('=== the network is whole again ===');
+    this.#print('=== network healed ===');
   }
 
   /** `kill -9`, and waits until the others take the node for dead. */
