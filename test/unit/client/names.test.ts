@@ -87,6 +87,6 @@ test('all options of the guide are known, and no others but those for tests', ()
   assert.deepEqual(new Set(inner('retryBudget')), BUDGET_NAMES.known);
   assert.deepEqual(new Set(inner('nearCache')), NEAR_CACHE_NAMES.known);
   assert.deepEqual(new Set(rows.map((name) => name.split('.')[0]!)), CONNECT_NAMES.known);
-  const ofCall = /Of a call: ([^.]*)\./.exec(guide)![1]!.match(/(?<=`)\w+(?=`)/g)!;
+  const ofCall = /Options of a call: ([^.]*)\./.exec(guide)![1]!.match(/(?<=`)\w+(?=`)/g)!;
   assert.deepEqual(new Set(ofCall), CALL_NAMES.known);
 });

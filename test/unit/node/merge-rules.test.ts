@@ -57,28 +57,28 @@ const gone: Answers = { 'EXISTS k': '0', 'TYPE k': 'none' };
 
 const ofCollections: readonly Rule[] = [
   {
-    line: ['`SADD k x`', '`SADD k y`', 'both are there'],
+    line: ['`SADD k x`', '`SADD k y`', 'both stay'],
     given: set,
     reads: members('a b c x y'),
   },
   {
-    line: ['`SREM k a`', '`SADD k x`', '`a` is gone, `x` is there'],
+    line: ['`SREM k a`', '`SADD k x`', '`a` is gone, `x` stays'],
     given: set,
     reads: members('b c x'),
   },
   {
-    line: ['`SADD k x`, `SREM k x`', '`SADD k x`', '`x` is there'],
+    line: ['`SADD k x`, `SREM k x`', '`SADD k x`', '`x` stays'],
     given: set,
     reads: members('a b c x'),
   },
   {
-    line: ['`SREM k a`', '`SADD k a`', '`a` is there, though `SADD` answered 0'],
+    line: ['`SREM k a`', '`SADD k a`', '`a` stays, although `SADD` returned 0'],
     given: set,
     reads: members('a b c'),
     next: ['SREM k a', members('b c')],
   },
   {
-    line: ['`HSET k x 1`', '`HSET k y 2`', 'both are there'],
+    line: ['`HSET k x 1`', '`HSET k y 2`', 'both stay'],
     given: hash,
     reads: fields('a 1 b 1 c 1 x 1 y 2'),
   },
@@ -90,12 +90,12 @@ const ofCollections: readonly Rule[] = [
     next: ['HDEL k a', fields('b 1 c 1')],
   },
   {
-    line: ['`HDEL k a`', '`HSET k a 2`', '`a` is there, with 2'],
+    line: ['`HDEL k a`', '`HSET k a 2`', '`a` stays, with 2'],
     given: hash,
     reads: fields('a 2 b 1 c 1'),
   },
   {
-    line: ['`HDEL k a`', '`HSET k a 1`, the value that it has', '`a` is there'],
+    line: ['`HDEL k a`', '`HSET k a 1` (unchanged)', '`a` stays'],
     given: hash,
     reads: fields('a 1 b 1 c 1'),
   },
@@ -117,18 +117,18 @@ const ofCollections: readonly Rule[] = [
     reads: fields('a 2 b 1 c 1'),
   },
   {
-    line: ['`HSET k a 2`, `HEXPIRE k 100 FIELDS 1 a`', '`HSET k a 3`', 'the later value, with its time'],
+    line: ['`HSET k a 2`, `HEXPIRE k 100 FIELDS 1 a`', '`HSET k a 3`', 'the later value, with its expiry'],
     given: hash,
     reads: { ...fields('a 3 b 1 c 1'), 'HTTL k FIELDS 1 a': '-1' },
     readsIfOneIsLater: { ...fields('a 2 b 1 c 1'), 'HTTL k FIELDS 1 a': /^[89]\d$/ },
   },
   {
-    line: ['`HEXPIRE k 100 FIELDS 1 a`', '`HDEL k a`', '**`a` is there** until that time'],
+    line: ['`HEXPIRE k 100 FIELDS 1 a`', '`HDEL k a`', '**`a` stays** until it expires'],
     given: hash,
     reads: { ...fields('a 1 b 1 c 1'), 'HTTL k FIELDS 1 a': /^[89]\d$/ },
   },
   {
-    line: ['`ZADD k 4 x`', '`ZADD k 5 y`', 'both are there'],
+    line: ['`ZADD k 4 x`', '`ZADD k 5 y`', 'both stay'],
     given: sorted,
     reads: scores('a 1 b 2 c 3 x 4 y 5'),
   },
@@ -140,26 +140,22 @@ const ofCollections: readonly Rule[] = [
     next: ['ZREM k a', scores('b 2 c 3')],
   },
   {
-    line: ['`ZREM k a`', '`ZADD k 5 a`', '`a` is there, with 5'],
+    line: ['`ZREM k a`', '`ZADD k 5 a`', '`a` stays, with 5'],
     given: sorted,
     reads: scores('b 2 c 3 a 5'),
   },
   {
-    line: ['`ZREM k a`', '`ZADD k 1 a`, the score that it has', '`a` is there'],
+    line: ['`ZREM k a`', '`ZADD k 1 a` (unchanged)', '`a` stays'],
     given: sorted,
     reads: scores('a 1 b 2 c 3'),
   },
   {
-    line: [
-      '`ZREM k a`',
-      '`ZADD k NX 1 a`',
-      '`a` is gone: a command whose condition is not met writes nothing',
-    ],
+    line: ['`ZREM k a`', '`ZADD k NX 1 a`', '`a` is gone: the `ZADD` wrote nothing'],
     given: sorted,
     reads: scores('b 2 c 3'),
   },
   {
-    line: ['`ZREM k a`', '`ZINCRBY k 5 a`', '`a` is there, with its old score and 5 more'],
+    line: ['`ZREM k a`', '`ZINCRBY k 5 a`', '`a` stays, with its old score plus 5'],
     given: sorted,
     reads: scores('b 2 c 3 a 6'),
   },
@@ -173,24 +169,24 @@ const ofCollections: readonly Rule[] = [
     line: [
       '`RPUSH k v`, `RPUSH k w`',
       '`RPUSH k x`, `RPUSH k y`',
-      'all are there, once: `v w x y` or `x y v w`, never mixed',
+      '`v w x y` or `x y v w`, never interleaved',
     ],
     given: list,
     reads: elements(/^a b c (?:v w x y|x y v w)$/),
   },
   {
-    line: ['`LPOP k`', '`LPOP k`', '**both were given the same element**; it is gone'],
+    line: ['`LPOP k`', '`LPOP k`', '**both receive the same element**; it is gone'],
     given: list,
     bothHear: /^a$/,
     reads: elements('b c'),
   },
   {
-    line: ['`LPOP k`', '`LSET k 0 x`', '`x` is there, in the place of what was popped'],
+    line: ['`LPOP k`', '`LSET k 0 x`', '`x` replaces the popped element'],
     given: list,
     reads: elements('x b c'),
   },
   {
-    line: ['`LREM k 0 b`', '`LSET k 1 x`', '`x` is there, in the place of `b`'],
+    line: ['`LREM k 0 b`', '`LSET k 1 x`', '`x` replaces `b`'],
     given: list,
     reads: elements('a x c'),
   },
@@ -200,7 +196,7 @@ const ofCollections: readonly Rule[] = [
     reads: elements('a x'),
   },
   {
-    line: ['`XADD k * F x`', '`XADD k * F y`', 'both are there'],
+    line: ['`XADD k * F x`', '`XADD k * F y`', 'both stay'],
     given: stream,
     reads: { 'XRANGE k 4 +': /^\d+-0 F x \d+-0 F y$/, 'XLEN k': '5' },
     readsIfOneIsLater: { 'XRANGE k 4 +': /^\d+-0 F y \d+-0 F x$/, 'XLEN k': '5' },
@@ -209,13 +205,13 @@ const ofCollections: readonly Rule[] = [
     line: [
       '`XADD k 7-* F x`',
       '`XADD k 7-* F y`',
-      'both are there, with one id; so too with `*` in the same millisecond',
+      'both stay, with the same id; likewise with `*` in the same millisecond',
     ],
     given: stream,
     reads: { 'XRANGE k 4 +': /^7-0 F (?:x 7-0 F y|y 7-0 F x)$/, 'XLEN k': '5' },
   },
   {
-    line: ['`XADD k 7-0 F x`', '`XADD k 7-0 F y`', 'both are there, with one id'],
+    line: ['`XADD k 7-0 F x`', '`XADD k 7-0 F y`', 'both stay, with the same id'],
     given: stream,
     reads: { 'XRANGE k 4 +': /^7-0 F (?:x 7-0 F y|y 7-0 F x)$/, 'XLEN k': '5' },
   },
@@ -223,7 +219,7 @@ const ofCollections: readonly Rule[] = [
     line: [
       '`XADD k 9-* F x`, `XREADGROUP GROUP G C1 STREAMS k >`',
       '`XADD k 7-* F y`',
-      'the group is given `y` too, though its id is lower',
+      'the group receives `y` too, despite its lower id',
     ],
     given: group,
     reads: { 'XRANGE k 4 +': '7-0 F y 9-0 F x' },
@@ -233,7 +229,7 @@ const ofCollections: readonly Rule[] = [
     line: [
       '`XADD k 9-0 F x`, `XREADGROUP GROUP G C1 STREAMS k >`',
       '`XADD k 7-0 F y`',
-      'the same with ids of the client',
+      'likewise with explicit ids',
     ],
     given: group,
     reads: { 'XRANGE k 4 +': '7-0 F y 9-0 F x' },
@@ -243,7 +239,7 @@ const ofCollections: readonly Rule[] = [
     line: [
       '`XREADGROUP GROUP G C1 STREAMS k >`',
       '`XREADGROUP GROUP G C2 STREAMS k >`',
-      '**both were given the same entries**, as after a consumer that died',
+      '**both receive the same entries**',
     ],
     given: [...stream, 'XGROUP CREATE k G 2-0'],
     bothHear: /^\S+ 3-0 F c$/,
@@ -263,7 +259,7 @@ const ofCollections: readonly Rule[] = [
     line: [
       '`SET k 1`',
       '`SADD k x`',
-      'if `SADD` is later, `x` alone; if `SET` is, the string, and **`x` is lost**; [an alarm](monitoring.md#alarms)',
+      'if `SADD` is later, `x` alone; if `SET` is, the string, and **`x` is lost**; raises an alarm',
     ],
     isAlarm: true,
     given: set,
@@ -282,17 +278,13 @@ const ofCollections: readonly Rule[] = [
     reads: { ...members('x'), 'TTL k': '-1' },
   },
   {
-    line: [
-      '`EXPIRE k 100`',
-      '`EXPIRE k 1000`',
-      'the time of the later command, also if it is the shorter one',
-    ],
+    line: ['`EXPIRE k 100`', '`EXPIRE k 1000`', 'the later command wins, even if shorter'],
     given: set,
     reads: { ...members('a b c'), 'TTL k': /^9\d\d$/ },
     readsIfOneIsLater: { ...members('a b c'), 'TTL k': /^[89]\d$/ },
   },
   {
-    line: ['`EXPIRE k 100`', '`PERSIST k`', 'what the later command says'],
+    line: ['`EXPIRE k 100`', '`PERSIST k`', 'the later command wins'],
     given: [...set, 'EXPIRE k 1000'],
     reads: { ...members('a b c'), 'TTL k': '-1' },
     readsIfOneIsLater: { ...members('a b c'), 'TTL k': /^[89]\d$/ },
@@ -301,7 +293,7 @@ const ofCollections: readonly Rule[] = [
     line: [
       '`HSET k a 1 b 1 c 1`',
       '`SADD k x y z`',
-      'a new key has the type of the later write; **the other is hidden, and lost with the next write**; [an alarm](monitoring.md#alarms)',
+      'a new key has the type of the later write; **the other is hidden, and lost with the next write**; raises an alarm',
     ],
     isAlarm: true,
     given: [],
@@ -325,13 +317,13 @@ const ofStrings: readonly Rule[] = [
     readsIfOneIsLater: { 'GET k': '12' },
   },
   {
-    line: ['`SET k 1`', '`INCR k`', 'the later one: 1, or the old value and 1 more'],
+    line: ['`SET k 1`', '`INCR k`', 'the later one: 1, or the old value plus 1'],
     given: text,
     reads: { 'GET k': '11' },
     readsIfOneIsLater: { 'GET k': '1' },
   },
   {
-    line: ['`DEL k`', '`INCR k`', 'the later one: no key, or the old value and 1 more'],
+    line: ['`DEL k`', '`INCR k`', 'the later one: no key, or the old value plus 1'],
     given: text,
     reads: { 'GET k': '11' },
     readsIfOneIsLater: gone,
@@ -343,11 +335,7 @@ const ofStrings: readonly Rule[] = [
     readsIfOneIsLater: { 'GETBIT k 0': '1', 'GETBIT k 1': '0' },
   },
   {
-    line: [
-      '`PFADD k x`',
-      '`PFADD k y z`',
-      'the later string; **what the other side added is lost** ([but see](#hyperloglogs))',
-    ],
+    line: ['`PFADD k x`', '`PFADD k y z`', 'the later string; **the other additions are lost**'],
     given: ['PFADD k a'],
     reads: { 'PFCOUNT k': '3' },
     readsIfOneIsLater: { 'PFCOUNT k': '2' },
@@ -458,7 +446,7 @@ function playAll(rule: Rule, size: Size): void {
 
 const titleOf = ({ line }: Rule): string => `${line[0]} beside ${line[1]}`.replaceAll('`', '');
 
-describe('when the sides of a cut network meet', () => {
+describe('when a network partition heals', () => {
   for (const [name, size] of Object.entries(sizes)) {
     for (const rule of ofCollections) it(`${titleOf(rule)}, ${name}`, () => playAll(rule, size));
   }
@@ -466,7 +454,7 @@ describe('when the sides of a cut network meet', () => {
 
   it('the lines of the document are these cases', () => {
     const document = readFileSync(new URL('../../../docs/coding/collections.md', import.meta.url), 'utf8');
-    const section = document.split(/^## /m).find((one) => one.startsWith('When a network is cut'))!;
+    const section = document.split(/^## /m).find((one) => one.startsWith('Merge rules'))!;
     assert.deepEqual(
       section
         .split('\n')
