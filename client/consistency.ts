@@ -69,7 +69,7 @@ export function isStrict(consistency: Consistency | undefined): boolean {
 
 function wordOf(name: string, value: string, words: Readonly<Record<string, string>>): string {
   if (Object.hasOwn(words, value)) return words[value]!;
-  throw invalid(`consistency: ${name} is one of ${Object.keys(words).join(', ')}`);
+  throw invalid(`consistency: ${name} must be one of ${Object.keys(words).join(', ')}`);
 }
 
 function replicas(name: string, value: number): number {

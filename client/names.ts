@@ -22,7 +22,7 @@ const call = ['signal', 'deadlineMs', 'consistency', 'merge', 'fresh', 'context'
 export const CALL_NAMES: Names = names('a call', ...call);
 export const SCAN_NAMES: Names = names('scan', 'prefix', 'count', 'signal', 'deadlineMs');
 export const LINE_NAMES: Names = names(
-  'a line of a batch',
+  'a batch operation',
   ...['get', 'put', 'delete', 'value', 'ttlMs', 'context'],
 );
 export const STEP_NAMES: Names = names(
@@ -96,6 +96,6 @@ export function checkNames(given: object | undefined, { of, known }: Names): voi
   if (given === null || typeof given !== 'object') throw invalid(`${of} takes an object with options`);
   for (const name in given) {
     if (known.has(name)) continue;
-    throw invalid(`\`${name}\` is no option of ${of}: expected ${[...known].join(', ')}`);
+    throw invalid(`\`${name}\` is not an option of ${of}: expected ${[...known].join(', ')}`);
   }
 }

@@ -19,29 +19,29 @@ test('an option that nobody reads is refused: a value with { ttl: 5 } would be k
   try {
     const space = client.space<unknown>('s:');
     const calls: readonly (readonly [string, RegExp, () => Promise<unknown>])[] = [
-      ['put', /`ttl` is no option of a call: expected .*ttlMs/, () => client.put('a', 1, said({ ttl: 5 }))],
-      ['get', /`freshh` is no option/, () => space.get('a', said({ freshh: true }))],
-      ['delete', /`ctx` is no option/, () => client.delete('a', said({ ctx: 'x' }))],
-      ['update', /`retries` is no option/, () => space.update('a', () => 1, said({ retries: 1 }))],
-      ['getVersions', /`timeout` is no option/, () => client.getVersions('a', said({ timeout: 1 }))],
-      ['batch', /`timeout` is no option/, () => client.batch([{ get: 'a' }], said({ timeout: 1 }))],
-      ['scan', /`match` is no option of scan/, () => client.scan(said({ match: 'x*' })).next()],
+      ['put', /`ttl` is not an option of a call: expected .*ttlMs/, () => client.put('a', 1, said({ ttl: 5 }))],
+      ['get', /`freshh` is not an option/, () => space.get('a', said({ freshh: true }))],
+      ['delete', /`ctx` is not an option/, () => client.delete('a', said({ ctx: 'x' }))],
+      ['update', /`retries` is not an option/, () => space.update('a', () => 1, said({ retries: 1 }))],
+      ['getVersions', /`timeout` is not an option/, () => client.getVersions('a', said({ timeout: 1 }))],
+      ['batch', /`timeout` is not an option/, () => client.batch([{ get: 'a' }], said({ timeout: 1 }))],
+      ['scan', /`match` is not an option of scan/, () => client.scan(said({ match: 'x*' })).next()],
       ['not an object', /a call takes an object/, () => client.get('a', said(5))],
       ['null', /a call takes an object/, () => client.get('a', said(null))],
-      ['space', /`code` is no option of a space/, async () => client.space('x:', said({ code: 1 }))],
+      ['space', /`code` is not an option of a space/, async () => client.space('x:', said({ code: 1 }))],
       [
         'consistency',
-        /`quorm` is no option of consistency/,
+        /`quorm` is not an option of consistency/,
         () => client.get('a', { consistency: said({ r: 1, w: 1, quorm: 'strict' }) }),
       ],
       [
         'quorum',
-        /quorum is one of strict, sloppy/,
+        /quorum must be one of strict, sloppy/,
         () => client.get('a', { consistency: said({ r: 1, w: 1, quorum: 'STRICT' }) }),
       ],
       [
         'conflicts',
-        /conflicts is one of siblings, last-write-wins/,
+        /conflicts must be one of siblings, last-write-wins/,
         () => client.put('a', 1, { consistency: said({ preset: 'PA/EC', conflicts: 'sibling' }) }),
       ],
     ];
@@ -51,7 +51,7 @@ test('an option that nobody reads is refused: a value with { ttl: 5 } would be k
       assert.match(error.message, words);
     }
     const [line] = await client.batch([said({ put: 'a', value: 1, ttl: 5 })]);
-    assert.ok(line?.ok === false && /`ttl` is no option of a line of a batch/.test(line.error.message));
+    assert.ok(line?.ok === false && /`ttl` is not an option of a batch operation/.test(line.error.message));
     assert.equal(client.metrics().requests, 0);
   } finally {
     await client.close({ graceMs: 0 });
@@ -62,10 +62,10 @@ test('an option that nobody reads is refused: a value with { ttl: 5 } would be k
 test('so it is where a client or a node is made', async () => {
   const nodes = ['127.0.0.1:1'];
   const cases: readonly (readonly [Promise<unknown>, RegExp])[] = [
-    [connect(said({ nodes, deadlineMS: 3 })), /`deadlineMS` is no option of connect/],
+    [connect(said({ nodes, deadlineMS: 3 })), /`deadlineMS` is not an option of connect/],
     [connect(said(undefined)), /connect takes an object/],
-    [connect(said({ nodes, retryBudget: { shares: 1 } })), /`shares` is no option of retryBudget/],
-    [connect(said({ nodes, nearCache: { entries: 1 } })), /`entries` is no option of nearCache/],
+    [connect(said({ nodes, retryBudget: { shares: 1 } })), /`shares` is not an option of retryBudget/],
+    [connect(said({ nodes, nearCache: { entries: 1 } })), /`entries` is not an option of nearCache/],
     [createNode(said(undefined)), /createNode takes an object/],
   ];
   for (const [made, words] of cases) {

@@ -163,11 +163,11 @@ testBoth('what cannot be a transaction is refused before anything is sent', asyn
       /`\w+:a` and `\w+:b` are not: give them a common \{tag\}/,
       () => space.transaction([{ get: 'a' }, { get: 'b' }]),
     ],
-    [/`incr` is no option/, () => space.transaction([{ incr: 'a' } as never])],
+    [/`incr` is not an option/, () => space.transaction([{ incr: 'a' } as never])],
     [/must be an integer/, () => space.transaction([{ increment: 'a', by: 0.5 }])],
     [/ttlMs must be a positive integer/, () => space.transaction([{ put: 'a', value: 1, ttlMs: 0 }])],
     [/a list of operations, or a function/, () => space.transaction({} as never)],
-    [/`ttl` is no option of a call/, () => space.transaction([{ get: 'a' }], { ttl: 1 } as never)],
+    [/`ttl` is not an option of a call/, () => space.transaction([{ get: 'a' }], { ttl: 1 } as never)],
     [
       /in one slot/,
       () =>
