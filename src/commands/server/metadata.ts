@@ -275,7 +275,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
     syntax: 'index1:integer index2:integer',
     order: 'barrier',
     refusal:
-      'databases cannot be swapped: they lie on different nodes; nothing was done; connect to the other number, or MOVE the keys',
+      'databases cannot be swapped: they are stored on different nodes; nothing was done; SELECT the other database, or MOVE the keys',
   },
   {
     name: 'flushall',

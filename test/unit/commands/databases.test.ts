@@ -86,7 +86,7 @@ describe('a database', () => {
       copy a b db 0 → :1|
       select 1 → +OK|
       mget a b → *2|$1|2|$-1|
-      swapdb 0 1 → -ERR databases cannot be swapped: they lie on different nodes; nothing was done; connect to the other number, or MOVE the keys|`);
+      swapdb 0 1 → -ERR databases cannot be swapped: they are stored on different nodes; nothing was done; SELECT the other database, or MOVE the keys|`);
   });
 
   it('is that of a whole transaction', () => {
