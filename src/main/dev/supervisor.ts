@@ -45,7 +45,7 @@ const startAgainMs = 1000;
 /** How often it is looked for requests, and for nodes that others started, milliseconds. */
 const lookMs = 250;
 /** Beside this file: a source here, JavaScript in the package. */
-const script = fileURLToPath(import.meta.url).replace(/dev-crew(\.[jt]s)$/, 'cli$1');
+const script = fileURLToPath(import.meta.url).replace(/dev[\\/]supervisor(\.[jt]s)$/, 'cli$1');
 
 export interface CrewOptions {
   readonly dataDir: string;
