@@ -24,6 +24,7 @@ import {
 import { within } from '../client/within.ts';
 import { SystemClock } from '../src/adapters/clock.ts';
 import { FoldedLog } from '../src/adapters/deduplicating-log.ts';
+import { withFormerEventNames } from '../src/adapters/former-event-names.ts';
 import { CodedError } from '../src/base/errors.ts';
 import { policyFromValue } from '../src/coordinator/policy-text.ts';
 import { StartError } from '../src/main/common/start-error.ts';
@@ -276,7 +277,7 @@ export async function createNodeWith<T>(plan: Plan<T>, internals: Internals): Pr
   }
   const { config, space, database, deadlineMs, callsMax, retryBudget, acceptStorageLoss } = plan;
   const emitter = new Emitter<NodeEvents>();
-  const log = new FoldedLog(new EventLog(plan.log, emitter), new SystemClock());
+  const log = new FoldedLog(withFormerEventNames(new EventLog(plan.log, emitter)), new SystemClock());
   let running: NodeProcess;
   try {
     running = await startNode(config, { log, acceptStorageLoss, isEmbedded: true, ...internals });

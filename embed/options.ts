@@ -187,7 +187,7 @@ export function planOf<T>(options: NodeOptions<T>): Plan<T> {
   const { config, problems } = loadConfig({
     values: {
       ...settings,
-      storage: { ...storage, engine: memory === true ? 'memory' : 'classic-level' },
+      storage: { ...storage, engine: memory === true ? 'memory' : 'disk' },
       ...(dataDir === undefined ? {} : { dataDir }),
       ...(lone ? { ports: { resp: 0, http: 0, peer: 0, ...ports } } : { members: members.map(portless) }),
       ...(lone || ports === undefined ? {} : { ports }),
