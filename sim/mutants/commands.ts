@@ -22,8 +22,9 @@ export const COMMAND_BUGS: readonly PlantedBug[] = [
     patches: [
       {
         file,
-        sound: 'else if (!call.node.takesPrograms(call.key)) byKey(call);',
-        broken: 'else if (call.isOverridden || !call.node.takesPrograms(call.key)) byKey(call);',
+        sound: 'else if (isBlind(call)) writeTogether(call, byKey);',
+        broken:
+          'else if (call.isOverridden) byKey(call); else if (isBlind(call)) writeTogether(call, byKey);',
       },
     ],
   },

@@ -291,10 +291,10 @@ export class Dispatcher implements CallRunner {
    * false if there is nothing to batch.
    */
   #runTogether(call: Call): boolean {
-    const { keys, node, session } = call;
+    const { keys, session } = call;
     if (session.lane.waiting === 0) return false;
     const slot = slotOf(keys[0]!);
-    if (!isOfSlot(call, slot) || !node.takesPrograms(keys[0]!)) return false;
+    if (!isOfSlot(call, slot)) return false;
     const others = this.#takeFollowers(call, slot);
     if (others.length === 0) return false;
     performTogether([call, ...others]);

@@ -607,14 +607,6 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#events.tell(key, event);
   }
 
-  takesPrograms(_key: ByteString): boolean {
-    return true;
-  }
-
-  get takesDatabases(): boolean {
-    return true;
-  }
-
   scan(cursor: number, count: number, options: RequestOptions, done: ScanDone, database?: number): void {
     this.#wide.scan(cursor, count, options, done, database);
   }

@@ -420,11 +420,6 @@ export class FakeNode implements NodeApi {
 
   /** How often programs were begun, also those that had to ask for more keys. */
   programRuns = 0;
-  readonly takesDatabases = true;
-
-  takesPrograms(): boolean {
-    return true;
-  }
 
   /** Live keys with their place, in the order of a scan. */
   #places(): { key: ByteString; place: number }[] {

@@ -25,9 +25,6 @@ const errorVersionText = errorReply('ERR Protocol version is not an integer or o
 const errorHelloAuth = errorReply(
   'NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time',
 );
-const errorDatabases = errorReply(
-  'ERR databases other than 0 work when all nodes are upgraded: some are of an older release',
-);
 const errorNoPassword = errorReply(
   'ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?',
 );
@@ -147,7 +144,6 @@ function ping(call: Call): void {
 function select(call: Call): void {
   const index = integer32Of(call.args[1]!);
   if (index < 0 || index >= DATABASE_COUNT) refuse(ERROR_DB_INDEX);
-  if (index !== 0 && !call.node.takesDatabases) refuse(errorDatabases);
   call.session.database = index;
   call.reply(OK);
 }

@@ -92,7 +92,6 @@ function isBlind({ command }: Call): boolean {
 
 function performInSlot(call: Call, byKey: Handler): void {
   if (call.mode === 'read') readSnapshot(call, byKey);
-  else if (!call.node.takesPrograms(call.key)) byKey(call);
   else if (isBlind(call)) writeTogether(call, byKey);
   else performTogether([call]);
 }

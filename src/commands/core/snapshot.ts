@@ -33,8 +33,7 @@ const errorChanging = new CodedError(
 export function readSnapshot(call: Call, byKey: Handler): void {
   const { keys, node } = call;
   if (isReadHere(call, keys)) byKey(call);
-  else if (keys.length > GROUP_KEYS_MAX || !isOneGroup(call) || !node.takesPrograms(call.key))
-    readValidated(call, byKey);
+  else if (keys.length > GROUP_KEYS_MAX || !isOneGroup(call)) readValidated(call, byKey);
   else {
     // A transaction does not report expiry times, and a client that caches the values must be notified when
     // they expire.

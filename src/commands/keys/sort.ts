@@ -236,7 +236,7 @@ function sort(call: Call): void {
   const patterns = patternsOf(options);
   const isOfSlot = areOfOneSlot(keys) && patterns.every((pattern) => staysInSlot(call, pattern));
   const isOfOneKey = keys.length + patterns.length === 1;
-  if (call.isInProgram || isOfOneKey || !isOfSlot || !call.node.takesPrograms(key)) {
+  if (call.isInProgram || isOfOneKey || !isOfSlot) {
     sortByKey(call, options);
     return;
   }

@@ -82,12 +82,11 @@ export class OtherDatabases {
 function look(sources: KeySources, done: Told): void {
   const { node } = sources;
   const found = new Map<number, KeyFigures>();
-  let left = node.takesDatabases ? DATABASE_COUNT - 1 : 0;
-  if (left === 0) done(found);
+  let left = DATABASE_COUNT - 1;
   const end = (): void => {
     if (--left === 0) done(found);
   };
-  for (let database = 1; left > 0 && database < DATABASE_COUNT; database++) {
+  for (let database = 1; database < DATABASE_COUNT; database++) {
     node.countDatabase(database, { timeoutMs: patienceMs }, (error, keys) => {
       if (error !== undefined || keys === 0) end();
       else {

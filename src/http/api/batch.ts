@@ -77,7 +77,7 @@ async function answerOf(
 ): Promise<string> {
   let repeatable = false;
   try {
-    const key = storedKey(node, keyOfJson(operation), query.db);
+    const key = storedKey(keyOfJson(operation), query.db);
     const options = optionsOf(node, key, query);
     const condition = operation.op === 'get' ? ANY : conditionOf(operation);
     repeatable = operation.op === 'get' || isRepeatable(condition, options);

@@ -11,7 +11,6 @@ import { byteString, bytesOf, utf8Bytes } from '../../base/bytes.ts';
 import { textOf } from '../../base/json.ts';
 import { databaseOf, databasePrefix, keyInDatabase } from '../../ring/databases.ts';
 import { Problem } from './problem.ts';
-import type { UserNode } from './user-node.ts';
 
 const keysPath = '/v1/keys/';
 export const POLICIES_PATH = '/v1/policies/';
@@ -104,17 +103,11 @@ export interface KeyJson {
 /**
  * A key that a request names, as nodes know it.
  * @param db the database of the request
- * @throws Problem `invalid`, `unsupported`
+ * @throws Problem `invalid`
  */
-export function storedKey(node: UserNode, key: ByteString, db = 0): ByteString {
+export function storedKey(key: ByteString, db = 0): ByteString {
   if (databaseOf(key) !== 0) {
     throw new Problem('invalid', 'keys that begin so are reserved: say ?db= for those of other databases');
-  }
-  if (db !== 0 && !node.takesDatabases) {
-    throw new Problem(
-      'unsupported',
-      'databases other than 0 work when all nodes are upgraded; nothing was done',
-    );
   }
   return databasePrefix(db) + key;
 }

@@ -83,7 +83,7 @@ interface Met {
 const metAt = (key: ByteString): Met => ({ key, position: slotOf(key) * placesPerSlot + murmur3(key) });
 
 async function list(node: UserNode, query: ListQuery): Promise<Page> {
-  const prefix = storedKey(node, prefixOf(query), query.db);
+  const prefix = storedKey(prefixOf(query), query.db);
   const [from, end] = rangeOf(prefix);
   const limit = query.limit ?? LIST_LIMIT_DEFAULT;
   const options = optionsOf(node, prefix, query);

@@ -49,7 +49,7 @@ export function addOneKey(app: FastifyInstance, reception: Reception): void {
 
 async function get(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
   const query = checked(QUERIES.get, request.query, 'query');
-  const key = storedKey(node, keyOfUrl(request.originalUrl), query.db);
+  const key = storedKey(keyOfUrl(request.originalUrl), query.db);
   const read = await readVersions(node, key, optionsOf(node, key, query));
   const { versions, context } = read;
   const [newest] = versions;
@@ -90,7 +90,7 @@ function sendVersion(
 
 async function put(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
   const { ttl, ...query } = checked(QUERIES.put, request.query, 'query');
-  const key = storedKey(node, keyOfUrl(request.originalUrl), query.db);
+  const key = storedKey(keyOfUrl(request.originalUrl), query.db);
   const condition = conditionOfRequest(request);
   const lives = ttl ?? headerOf(request, 'dure-ttl');
   if (lives !== undefined) checked(QUERIES.put, { ttl: lives }, 'header Dure-TTL');
@@ -103,7 +103,7 @@ async function put(node: UserNode, request: FastifyRequest, reply: FastifyReply)
 
 async function remove(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
   const query = checked(QUERIES.delete, request.query, 'query');
-  const key = storedKey(node, keyOfUrl(request.originalUrl), query.db);
+  const key = storedKey(keyOfUrl(request.originalUrl), query.db);
   const condition = conditionOfRequest(request);
   const options = optionsFor(node, key, query, request);
   if (isRepeatable(condition, options)) markRepeatable(request);

@@ -128,7 +128,7 @@ async function change(
   read: (request: FastifyRequest, n: number) => Policy | undefined,
 ): Promise<PolicyChangeAnswer | PolicyPlan> {
   const { db, plan } = checked(POLICY_CHANGE_QUERY, request.query, 'query');
-  const prefix = storedKey(node, prefixOfUrl(request.originalUrl), db);
+  const prefix = storedKey(prefixOfUrl(request.originalUrl), db);
   const { replicaCount } = node.topology.read;
   const policy = read(request, replicaCount);
   if (plan === 'true') {

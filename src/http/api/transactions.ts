@@ -83,7 +83,7 @@ function stepsOf(
   at: number,
   db: number | undefined,
 ): readonly Step[] {
-  const key = storedKey(node, keyOfJson(operation), db);
+  const key = storedKey(keyOfJson(operation), db);
   const step = (word: StepWord, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, word, argument });
   const command = (...words: readonly Uint8Array[]): readonly Step[] => [step('COMMAND', packWords(words))];
   switch (operation.op) {

@@ -129,10 +129,6 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     return this.#node.pairBytesMax;
   }
 
-  get takesDatabases(): boolean {
-    return this.#node.takesDatabases;
-  }
-
   get eventClasses(): number {
     return this.#node.eventClasses;
   }

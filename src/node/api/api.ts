@@ -411,10 +411,6 @@ export interface NodeApi extends KeysApi {
    * Undefined when it is not of that kind, or anything is amiss: nothing was done, and `write` answers.
    */
   writeNow(key: ByteString, body: RowBody, options: RequestOptions): WriteProgress | undefined;
-  /** Always true: every supported peer protocol has transactions. */
-  takesPrograms(key: ByteString): boolean;
-  /** Always true: every supported peer protocol has databases other than 0. */
-  readonly takesDatabases: boolean;
   /**
    * Live keys of the whole cluster in pages of about `count`, from cursor 0 until it comes back 0.
    * @param database whose keys to list; those of all if left out. They are given as they are stored (`src/ring/databases.ts`)
