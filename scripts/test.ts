@@ -87,6 +87,7 @@ const long = [
   join('test', 'sim', 'ordinary-plans.test.ts'),
   join('test', 'sim', 'simulation.test.ts'),
   join('test', 'unit', 'resp', 'fuzz.test.ts'),
+  join('test', 'released', 'first-release.test.ts'),
   join('test', 'released', 'halfway.test.ts'),
   join('test', 'released', 'simulated.test.ts'),
   join('test', 'released', 'to-tls.test.ts'),
