@@ -81,46 +81,51 @@ function grouped(files: readonly string[]): string[] {
   });
 }
 
-/** Tests that take minutes or that few changes can break. Only `npm test all` runs them. */
-const long = [
-  join('test', 'sim', 'targeted-search.test.ts'),
-  join('test', 'sim', 'ordinary-plans.test.ts'),
-  join('test', 'sim', 'simulation.test.ts'),
-  join('test', 'unit', 'resp', 'fuzz.test.ts'),
-  join('test', 'released', 'first-release.test.ts'),
-  join('test', 'released', 'halfway.test.ts'),
-  join('test', 'released', 'simulated.test.ts'),
-  join('test', 'released', 'to-tls.test.ts'),
-  join('test', 'released', 'upgrade.test.ts'),
-  ...[
-    'autoscale',
-    'bin',
-    'churn',
-    'client-guide',
-    'client-partition',
-    'clocks',
-    'cluster-clients',
-    'embedding-guide',
-    'examples',
-    'grow',
-    'handoff',
-    'helm-upgrade',
-    'jobs',
-    'kill-five',
-    'kubernetes',
-    'lost-disk',
-    'nemesis',
-    'package',
-    'presets',
-    'pubsub-differential',
-    'redis-differential',
-    'registers',
-    'scripts-differential',
-    'tls-required',
-    'tours',
-    'zones',
-  ].map((name) => join('test', 'integration', `${name}.test.ts`)),
-];
+const testFiles = (names: readonly string[]): string[] =>
+  names.map((name) => join('test', `${name}.test.ts`));
+
+/** In-process tests that take long and that few changes can break. Only `npm test all` runs them. */
+const slowUnitTests = testFiles([
+  'property/http',
+  'property/strict-model',
+  'sim/caches',
+  'sim/ordinary-plans',
+  'sim/simulation',
+  'sim/targeted-search',
+  'unit/deploy/helm',
+  'unit/deploy/install',
+  'unit/engine/memory',
+  'unit/resp/fuzz',
+  'unit/scripts/membership-table',
+]);
+
+/**
+ * The tests with real processes that plain `npm test` runs: about one for each area. Starting clusters
+ * dominates the duration, so a new process test runs only in `npm test all` unless it is listed here.
+ */
+const quickProcessTests = testFiles([
+  'integration/blocking',
+  'integration/client',
+  'integration/clients',
+  'integration/http',
+  'integration/kill',
+  'integration/migrate',
+  'integration/monitoring',
+  'integration/pubsub',
+  'integration/repair',
+  'integration/scripts',
+  'integration/start',
+  'integration/status',
+  'integration/streams',
+  'integration/tls',
+  'integration/users',
+  'released/data',
+  'released/surface',
+]);
+
+const isInProcess = (file: string): boolean => ['unit', 'property', 'sim'].includes(file.split(sep)[1]!);
+const isQuick = (file: string): boolean =>
+  isInProcess(file) ? !slowUnitTests.includes(file) : quickProcessTests.includes(file);
 
 /** Integration tests that saturate the machine or assert on timing. They run one at a time. */
 const alone = ['autoscale', 'churn', 'cluster-clients', 'drain', 'kill', 'kill-five', 'kubernetes'].map(
@@ -137,7 +142,7 @@ const installCompat: Step = {
 };
 
 function stepsOf(all: readonly string[]): Step[] {
-  const unit = all.filter((file) => ['unit', 'property', 'sim'].includes(file.split(sep)[1]!));
+  const unit = all.filter(isInProcess);
   const integration = all.filter((file) => !unit.includes(file));
   const others = integration.filter((file) => !alone.includes(file));
   const single = integration.filter((file) => alone.includes(file));
@@ -162,10 +167,14 @@ function stepsOf(all: readonly string[]): Step[] {
 }
 
 const every = globSync('test/**/*.test.ts', { exclude: ['**/node_modules'] }).sort();
+for (const file of [...slowUnitTests, ...quickProcessTests, ...alone]) {
+  if (chosen.length === 0 && !every.includes(file))
+    throw new Error(`scripts/test.ts lists ${file}, which does not exist`);
+}
 const steps: readonly Step[] =
   chosen.length > 0
     ? [...(isAll && chosen.some(isCompat) ? [installCompat] : []), testStep('chosen tests', chosen, 2)]
-    : stepsOf(isAll ? every : every.filter((file) => !long.includes(file) && !isCompat(file)));
+    : stepsOf(isAll ? every : every.filter(isQuick));
 
 /** Runs a step until it exits or times out. Resolves to true if its exit code is 0. */
 function run(step: Step): Promise<boolean> {

@@ -19,7 +19,11 @@ test('an option that nobody reads is refused: a value with { ttl: 5 } would be k
   try {
     const space = client.space<unknown>('s:');
     const calls: readonly (readonly [string, RegExp, () => Promise<unknown>])[] = [
-      ['put', /`ttl` is not an option of a call: expected .*ttlMs/, () => client.put('a', 1, said({ ttl: 5 }))],
+      [
+        'put',
+        /`ttl` is not an option of a call: expected .*ttlMs/,
+        () => client.put('a', 1, said({ ttl: 5 })),
+      ],
       ['get', /`freshh` is not an option/, () => space.get('a', said({ freshh: true }))],
       ['delete', /`ctx` is not an option/, () => client.delete('a', said({ ctx: 'x' }))],
       ['update', /`retries` is not an option/, () => space.update('a', () => 1, said({ retries: 1 }))],
