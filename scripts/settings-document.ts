@@ -22,10 +22,19 @@ function cell(text: string): string {
   return text.replaceAll('|', '\\|');
 }
 
+/** The accepted values, without the notation that the settings page explains once. */
+function valuesCell(expected: string): string {
+  return cell(
+    expected
+      .replace(/^a (duration|size) such as .*? or \w+,/, '$1,')
+      .replace(' (in quotes, if it looks like a number)', ''),
+  );
+}
+
 function settingsTable(): string {
   const rows = SETTINGS.map((setting) => {
     const fallback = cell(String(setting.fallback ?? ''));
-    return `| \`${setting.path}\` | ${fallback} | ${setting.description} | ${cell(setting.expected)} |`;
+    return `| \`${setting.path}\` | ${fallback} | ${setting.description} | ${valuesCell(setting.expected)} |`;
   });
   return ['| Setting | Default | Meaning | Values |', '|---|---|---|---|', ...rows].join('\n');
 }
@@ -33,7 +42,7 @@ function settingsTable(): string {
 function autoscaleTable(): string {
   const rows = AUTOSCALE_SETTINGS.map(
     ({ name, flag, fallback, description, expected }) =>
-      `| \`${name}\` | \`--${flag}\` | ${fallback} | ${cell(description)} | ${cell(expected)} |`,
+      `| \`${name}\` | \`--${flag}\` | ${fallback} | ${cell(description)} | ${valuesCell(expected)} |`,
   );
   return ['| Setting | Flag | Default | Meaning | Values |', '|---|---|---|---|---|', ...rows].join('\n');
 }

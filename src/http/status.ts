@@ -1,6 +1,6 @@
 /**
  * `GET /status`: the status of this node (`src/node/api/status.ts`) as JSON, with what only the process knows.
- * The schema is the contract: docs/operating/monitoring.md has an example, and `dure status` is made from it.
+ * The schema is the contract: docs/reference/metrics.md has an example, and `dure status` is made from it.
  */
 
 import type { NodeStatus } from '../node/api/status.ts';

@@ -13,6 +13,8 @@ import { loadConfig, type NodeConfig } from '../../src/main/config/config.ts';
 import { ApiServer, skipWithoutApiServer } from '../support/api-server.ts';
 
 const guide = readFileSync(new URL('../../docs/operating/kubernetes.md', import.meta.url), 'utf8');
+const security = readFileSync(new URL('../../docs/operating/security.md', import.meta.url), 'utf8');
+const createCa = /^openssl req .*$/m.exec(security)![0];
 const releasedChart = (commit: string): string =>
   fileURLToPath(new URL(`../fixtures/charts/${commit}.tgz`, import.meta.url));
 
@@ -90,6 +92,7 @@ describe('Helm against an API server', { skip: skipWithoutApiServer() }, () => {
       context.after(() => sh('helm uninstall shop -n data; kubectl -n data delete secret shop-peers'));
       if (from === 'this chart') await sh(commandsUnder('Kubernetes').join('\n'));
       else await install('shop', releasedChart(from));
+      await sh(createCa);
       const steps = await follow(commandsUnder('TLS between nodes'), ({ peers, insecure }, notes) => ({
         hasAuthority: peers !== undefined,
         acceptsPlainText: insecure === true,

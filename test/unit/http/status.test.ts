@@ -183,9 +183,9 @@ function namesIn(value: unknown): unknown {
   );
 }
 
-test('the example in docs/operating/monitoring.md has exactly the names of the schema', () => {
-  const text = readFileSync(new URL('../../../docs/operating/monitoring.md', import.meta.url), 'utf8');
-  const example = /### `GET \/status`[\s\S]*?```json\n([\s\S]*?)```/.exec(text)?.[1];
+test('the example in docs/reference/metrics.md has exactly the names of the schema', () => {
+  const text = readFileSync(new URL('../../../docs/reference/metrics.md', import.meta.url), 'utf8');
+  const example = /## `GET \/status`[\s\S]*?```json\n([\s\S]*?)```/.exec(text)?.[1];
   assert.ok(example !== undefined, 'there is an example');
   assert.deepEqual(namesIn(JSON.parse(example)), namesOf(STATUS_SCHEMA));
 });
