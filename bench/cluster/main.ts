@@ -30,13 +30,13 @@ import { startEtcd } from './system-etcd.ts';
 import { startRedis } from './system-redis.ts';
 
 const usage = `npm run bench -- [options]
-  --rows 1,2,3         rows of the table of goals (default: all)
-  --works INCR,...     only these works of the rows
+  --rows 1,2,3         rows of the comparison in docs/reference/benchmarks.md (default: all)
+  --works INCR,...     only these workloads
   --systems dure,...   only these of dure, redis, etcd, bare
-  --before DIR         Dure of another checkout takes turns with this one: has a change made it faster?
-  --rounds N           rounds of each system and work (default 5)
-  --seconds S          measured time of each (default 6)
-  --warm-up S          each work is run so long before the first round (default 3): V8 compiles for
+  --before DIR         also compare with the Dure of another checkout, in alternating rounds
+  --rounds N           rounds of each system and workload (default 5)
+  --seconds S          measured time per round (default 6)
+  --warm-up S          run each workload this long before the first round (default 3): V8 compiles for
                        half a minute
   --quick              2 rounds of 2 seconds
   --connections N      (default 64)
@@ -45,14 +45,14 @@ const usage = `npm run bench -- [options]
   --keys N             distinct keys (default 100000)
   --value-bytes N      (default 1024)
   --generator NAME     for row 4: redis-benchmark (default where installed) or own
-  --dure A=B           a setting of Dure other than its default, as storage-hot-bytes-max=512MiB;
+  --dure A=B           override a Dure setting, such as storage-hot-bytes-max=512MiB;
                        may be repeated
   --profile            CPU profiles of the Dure nodes (slows them by some percent), top ten of each
-  --keep               leave the data directories and profiles in place, and say where
+  --keep               leave the data directories and profiles in place, and print their paths
   --json FILE          where to write the results (default bench/results/<time>.json)
-  --chart FILE         where to draw them, as SVG (default: beside the results)
-  --add FILE           results of an earlier run: tables and drawing show them too, for the scenes that
-                       this run leaves out; may be repeated`;
+  --chart FILE         where to write the SVG chart (default: beside the results)
+  --add FILE           include the results of an earlier run in the tables and chart, for the rows
+                       that this run omits; may be repeated`;
 
 const starters: Readonly<Record<Exclude<SystemName, 'before'>, Starter>> = {
   dure: startDure,

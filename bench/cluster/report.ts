@@ -169,7 +169,7 @@ const fixed = (value: number, digits: number) => (Number.isNaN(value) ? '-' : va
 
 export function figuresTable(all: readonly Figures[]): string[] {
   const head =
-    'work|system|op/s|p50 ms|p99 ms|p99.9 ms|max ms|cpu µs/op|user|sys|main thread|generator|errors'.split(
+    'workload|system|op/s|p50 ms|p99 ms|p99.9 ms|max ms|cpu µs/op|user|sys|main thread|generator|errors'.split(
       '|',
     );
   const lines = all.map((one) => [
@@ -188,15 +188,13 @@ export function figuresTable(all: readonly Figures[]): string[] {
 }
 
 export function comparisonsTable(all: readonly Comparison[]): string[] {
-  const head = 'row|Dure|against|ratio|min|max|p99 ratio|cpu ratio|cpu µs/op|goal|met'.split('|');
+  const head = 'row|Dure|against|ratio|min|max|p99 ratio|cpu ratio|cpu µs/op'.split('|');
   const lines = all.map((one) => [
     String(one.row),
     one.what,
     one.against,
     ...[one.ratio, one.ratioMin, one.ratioMax, one.p99Ratio, one.cpuRatio].map((value) => fixed(value, 2)),
     fixed(one.cpuUs, 1),
-    one.goal,
-    one.met ? 'yes' : one.leastMet === true ? 'no (least: yes)' : 'no',
   ]);
   return table(head, lines, 3);
 }
