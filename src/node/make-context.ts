@@ -1,4 +1,4 @@
-/** Makes the replica of a node, its links, and its context (`context.ts`) from the parts that it made before. */
+/** Constructs a node's replica, links, hint registry and context (`context.ts`). */
 
 import { assert } from '../base/assert.ts';
 import type { TimestampOffset } from '../causality/timestamp-offset.ts';
@@ -27,11 +27,11 @@ import { Throttle } from './shared/throttle.ts';
 import { TypeWatch } from './shared/type-watch.ts';
 import { UnsafeUpdates } from './shared/unsafe-updates.ts';
 
-/** What a context is made from. */
+/** The inputs of `makeContext`. */
 export interface ContextParts {
   readonly options: NodeOptions;
   readonly ports: NodePorts;
-  /** The epoch in force at the start. */
+  /** The epoch at startup. */
   readonly topology: Topology;
   readonly replica: Replica;
   readonly hints: Hints;
@@ -42,16 +42,16 @@ export interface ContextParts {
   readonly tally: NodeCounters;
 }
 
-/** Whom a replica tells of what happens to its rows. */
+/** The replica's callbacks and dependencies. */
 type ReplicaParts = Required<Pick<ReplicaOptions, 'watcher' | 'rowDamaged'>> & {
   readonly topology: Topology;
   readonly identity: Identity;
   readonly tally: NodeCounters;
-  /** Whether the writes of a key happen one after the other, whatever fails. */
+  /** Returns true if the key's writes go through consensus. */
   readonly isSerial: (rowKey: RowKey) => boolean;
 };
 
-/** What a node holds. It tells of damaged rows and of commits. */
+/** Creates the local replica, which reports damaged rows and commits. */
 export function makeReplica(options: NodeOptions, ports: NodePorts, parts: ReplicaParts): Replica {
   const { durability } = options;
   const { storage, log, turn } = ports;
@@ -71,7 +71,7 @@ export function makeReplica(options: NodeOptions, ports: NodePorts, parts: Repli
   });
 }
 
-/** The links to the members of a topology, this node being one of them. */
+/** Creates the links to the other members of a topology that includes this node. */
 export function makeLinks(
   options: NodeOptions,
   ports: NodePorts,
@@ -91,15 +91,16 @@ export function makeLinks(
   return links;
 }
 
-/** The rows this node keeps for members that are away. */
+/** Creates the hint registry. */
 export function makeHints(options: NodeOptions, { storage, log }: NodePorts, replica: Replica): HintBook {
   const { hintBytesMax: bytesMax, horizonMarginMs: marginMs } = options.limits;
   return new HintBook({ storage, store: replica, log, bytesMax, marginMs });
 }
 
 /**
- * The context as its node has it, which alone puts another epoch in force. Fields and no getters: V8 keeps a literal with getters as
- * a hash table, and each request looks into this one dozens of times.
+ * The node's own, mutable view of its context; only the node installs a new epoch. It has plain fields
+ * because V8 stores an object literal with getters as a hash table, and each request reads the context dozens
+ * of times.
  */
 export interface OwnContext extends NodeContext {
   topology: Topology;
@@ -118,7 +119,7 @@ export function makeContext(parts: ContextParts): OwnContext {
     log,
     replica,
     records: new RedoRecords(replica, () => clock.monotonic()),
-    // Half: a write that waited for one is still answered in time.
+    // Half the timeout, so that a write that waits for a flush is still answered in time.
     openFlushes: new OpenFlushes(limits.requestTimeoutMs / 2),
     identity,
     readiness: new PartitionReadiness(topology.partitionCount),

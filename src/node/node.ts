@@ -1,11 +1,12 @@
 /**
- * The node: one member of the cluster as a machine. It is given inputs (a frame, a request, a tick,
- * a storage completion) and acts through its ports; it never waits, and knows no sockets, files or
- * timers. The same machine runs under a real event loop and under simulated time.
+ * The node: one cluster member as a deterministic state machine. It receives inputs (frames, requests, ticks,
+ * storage completions) and acts through its ports. It never blocks, and uses no sockets, files or timers, so
+ * the same code runs on a real event loop and in the simulation.
  *
- * Requests from above become flights (`requests.ts`); messages of peers go to the handlers of their family
- * (`frame-receiver.ts`), which serve what they ask of this replica and hand answers to flights; at the end of each turn
- * one batch goes to storage and one frame to each peer.
+ * Client requests become in-flight requests (`requests.ts`). Peer messages go to the handler of their family
+ * (`frame-receiver.ts`), which serves requests from the local replica and routes replies to in-flight
+ * requests. At the end of each event-loop iteration, one write batch goes to storage and one frame to each
+ * peer.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -111,7 +112,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly #topologyHandler: TopologyHandler;
   readonly #moves: MoveHandler;
   readonly #orphanMarks: OrphanMarks;
-  /** Handlers of the rarer messages, found by their family. */
+  /** Handlers for the less frequent messages, one per message family. */
   readonly #handlers: readonly FamilyHandler[];
   readonly #context: OwnContext;
   readonly #tally: NodeCounters = new NodeCounters();
@@ -121,7 +122,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly #facts: NodeFacts;
   /** Started, and not stopped. */
   #isRunning = false;
-  /** Ends the start that is under way. */
+  /** Completes the startup in progress. */
   #starting: ((failure: CodedError | undefined) => void) | undefined = undefined;
 
   constructor(options: NodeOptions, ports: NodePorts) {
@@ -243,7 +244,10 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#receiver = this.#makeReceiver();
   }
 
-  /** What the rebuild asks for: the redo records of a partition first, then its rows. */
+  /**
+   * Returns the rebuild's data source, which transfers a partition's consensus records first and then its
+   * rows.
+   */
   #comparisons(): RebuildSource {
     const repair = this.#repair;
     return {
@@ -309,12 +313,12 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     });
   }
 
-  /** The epoch in force at this node. */
+  /** The current epoch on this node. */
   get topology(): Topology {
     return this.#context.topology;
   }
 
-  /** The owners that reads ask. */
+  /** The replica sets that serve reads. */
   get table(): Table {
     return this.#context.topology.read;
   }
@@ -323,12 +327,12 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     return this.#context.topology.read.replicaCount;
   }
 
-  /** A later epoch is in force here from now on. Called by the topology handler, between two messages. */
+  /** Installs a later epoch. The topology handler calls it between messages. */
   #adopt(topology: Topology): void {
     const before = this.#context.topology;
     this.#context.topology = topology;
     this.#context.n = topology.read.listLength;
-    // What is to be said to those who go is sent before their pipes are given up.
+    // Send pending messages to departing members before their connections are closed.
     this.#links.epoch = topology.epoch;
     this.#links.setMembers(topology.members, this.monotonic());
     this.#ports.transport.setPeers(topology.members, topology.epoch);
@@ -339,7 +343,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     if (!topology.has(this.id)) this.#goodbye();
   }
 
-  /** This node is no member any more: it only waits to be ended. A start comes to its end with an error. */
+  /** Stops serving because this node is no longer a member. A startup in progress fails. */
   #goodbye(): void {
     this.#openOrClose();
     this.#policyHandler.stop();
@@ -348,7 +352,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#starting?.(new CodedError('unavailable', 'none', 'this node is no member of its cluster any more'));
   }
 
-  /** Takes requests from now on, or does not, as the topology handler says. */
+  /** Starts or stops admitting requests, according to the topology handler. */
   #openOrClose(): void {
     const { refusal } = this.#topologyHandler;
     this.#requests.admission.closedBecause = refusal;
@@ -358,8 +362,9 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   }
 
   /**
-   * Reads identity and flush marks from storage and reserves write stamps; requests are taken once `done` was called
-   * without an error. `unavailable` says that this node learned meanwhile that it is no member any more.
+   * Loads the identity and flush marks from storage and reserves timestamps. Requests are admitted once
+   * `done` reports success. `unavailable` means that this node learned during startup that it is no longer a
+   * member.
    */
   start(done: (error?: CodedError) => void): void {
     this.#starting = (failure) => {
@@ -381,12 +386,12 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     });
   }
 
-  /** Once it is started: see `PolicyHandler.learn`. */
+  /** Call it after `start`; see `PolicyHandler.learn`. */
   learn(done: () => void): void {
     this.#policyHandler.learn(done);
   }
 
-  /** An error that storage throws ends the start. */
+  /** Runs a startup step. A storage error fails the startup. */
   #try(step: () => void): void {
     try {
       step();
@@ -400,7 +405,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#hintBook.open();
     this.#hintBook.load();
     this.#policyHandler.start();
-    // All notes go to storage in one batch.
+    // All metadata records go to storage in one write batch.
     let waiting = 3;
     const granted = (error: CodedError | undefined): void => {
       if (--waiting === 0 || error !== undefined) this.#starting?.(error);
@@ -415,12 +420,12 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#topologyHandler.start(granted);
   }
 
-  /** Takes no new requests; those under way go on, and what peers ask of this replica is answered. */
+  /** Stops admitting requests. Those in flight continue, and peers are still served. */
   drain(): void {
     this.#requests.admission.drain();
   }
 
-  /** Takes no more requests and answers those under way with errors. */
+  /** Stops admitting requests and fails those in flight. */
   stop(): void {
     this.#isRunning = false;
     this.#requests.admission.isServing = false;
@@ -432,7 +437,10 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#links.flush();
   }
 
-  /** After `stop`: the others know, and every request that they sent before has come. */
+  /**
+   * True after `stop` once the peers have acknowledged the shutdown, so that all their earlier requests have
+   * arrived.
+   */
   get isGoodbyeHeard(): boolean {
     return this.#links.isGoodbyeHeard;
   }
@@ -455,12 +463,13 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   livenessChanged(link: Link): void {
     this.#plans.invalidate();
     if (link.live) this.#flights.peerBack(link.member.id);
-    // Whoever said goodbye finishes what is under way: it is lost with its pipe, and not before.
+    // A peer that announced its shutdown still finishes its requests, so it counts as lost only when its
+    // connection closes.
     else if (!link.up || link.status !== 'left') this.#flights.peerLost(link.member.id);
     for (const handler of this.#handlers) handler.livenessChanged?.(link);
   }
 
-  // Inputs from whoever drives the node.
+  // Inputs from the event loop or the simulation.
 
   /** Deadlines, hedges, heartbeats, clean-up. Call every few milliseconds. */
   tick(): void {
@@ -472,7 +481,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#cleaner.tick();
     this.#events.tick(now);
     this.#context.throttle.tick(now, this.#ports.turn.lateMs ?? 0, this.#flights.unanswered);
-    // A node that goes begins nothing: it waits for those who stay, and then to be ended.
+    // A departing node starts no background work. It only waits for the remaining members to adopt the epoch.
     const { isGoing } = this.#topologyHandler;
     for (const handler of isGoing ? [this.#topologyHandler] : this.#handlers) handler.tick?.(now);
     if (isGoing) return;
@@ -480,7 +489,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#mender.tick(now);
   }
 
-  /** Nothing is under way that ticks bring forward: they may come less often. */
+  /** True if no work depends on ticks, so that they may be less frequent. */
   get isQuiet(): boolean {
     const isIdle = this.#flights.unanswered + this.#flights.answered === 0;
     return (
@@ -493,7 +502,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     );
   }
 
-  /** Ends a turn: one batch to storage, one frame to each peer. */
+  /** Ends an event-loop iteration: sends one write batch to storage and one frame to each peer. */
   endTurn(): void {
     this.#requests.turnEnded();
     this.#scans.turn();
@@ -640,7 +649,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#repair.request(demand, progress, done);
   }
 
-  /** For oracles: see `RepairHandler.rootOf`. */
+  /** For the simulation's oracles: see `RepairHandler.rootOf`. */
   rootOf(partition: number): ReturnType<RepairHandler['rootOf']> {
     return this.#repair.rootOf(partition);
   }

@@ -1,11 +1,10 @@
 /**
- * What a node does for the layers above it: the requests that commands, HTTP, the client and an
- * embedding application make. All of them are callbacks: `done` is called exactly once, possibly
- * before the call returns (a read answered from local memory), at the latest a little after the
- * request's deadline.
+ * The node's interface to the layers above it: commands, HTTP, the client and embedding applications. Every
+ * request takes a callback. `done` is called exactly once, possibly before the call returns (for a read
+ * served from local memory), and at the latest shortly after the request's deadline.
  *
- * Keys are byte strings (`src/base/bytes.ts`), at most `KEY_BYTES_MAX`. Errors are `CodedError`s whose
- * `outcome` says what became of the data.
+ * Keys are byte strings (`src/base/bytes.ts`) of at most `KEY_BYTES_MAX`. Errors are `CodedError`s, whose
+ * `outcome` says what happened to the data.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -31,45 +30,47 @@ export type { TopologyRequest } from '../../topology/request.ts';
 /** A row key on the wire has a u16 length; escaping may double a key's zero bytes. */
 export const KEY_BYTES_MAX = 32_000;
 
-/** What a request may override. */
+/** Per-request overrides. */
 export interface RequestOptions {
-  /** Instead of the policy of the key's prefix; what it leaves out (conflicts, expiry) is as that says. */
+  /**
+   * Overrides the policy of the key's prefix. Fields that it omits (conflicts, expiry) come from that policy.
+   */
   readonly policy?: Policy;
-  /** How long the request may take, milliseconds from now; the node's `requestTimeoutMs` if left out. */
+  /** Request timeout in milliseconds. Defaults to the node's `requestTimeoutMs`. */
   readonly timeoutMs?: number;
   /**
-   * Of a write under policy `siblings`: the causal context that came with the versions it replaces
-   * (`Versions.context`). Left out, the write has seen nothing and becomes a sibling of what is there. Under
-   * `last-write-wins` it only puts the write's stamp above what was read.
+   * For a write under the `siblings` policy, the causal context of the versions that it replaces
+   * (`Versions.context`). Without a context, the write becomes a sibling of the existing versions. Under
+   * `last-write-wins`, the context only raises the write's timestamp above the one that was read.
    */
   readonly context?: Uint8Array;
-  /** Who asks says by `KeysApi.tell` what the events of the key are. */
+  /** Suppresses automatic keyspace notifications; the caller emits them with `KeysApi.tell`. */
   readonly isSilent?: boolean;
 }
 
 export const REQUEST_DEFAULTS: RequestOptions = {};
 
-/** `row` is live (`src/rows/row.ts` reads it), or undefined: no such key. */
+/** `row` is a live row (see `src/rows/row.ts`), or undefined if the key does not exist. */
 export type ReadDone = (error: CodedError | undefined, row: Row | undefined) => void;
 
-/** One of the values a key holds. */
+/** One of a key's values. */
 export interface Version {
   /** `KIND_STRING`. */
   readonly kind: number;
   readonly value: Uint8Array;
-  /** Wall time in milliseconds from which on it is gone; 0 never. */
+  /** Expiry time in wall-clock milliseconds; 0 for none. */
   readonly expireAt: number;
-  /** When it was written, by its coordinator's hybrid clock, milliseconds since 1970. */
+  /** Write time according to the coordinator's hybrid logical clock, in Unix milliseconds. */
   readonly time: number;
 }
 
-/** All a key holds, and what it takes to replace just that. */
+/** All versions of a key, with the causal context that replaces exactly these versions. */
 export interface Versions {
-  /** Newest first; empty for no such key. More than one only if they were written concurrently. */
+  /** Newest first; empty if the key does not exist. There are several only after concurrent writes. */
   readonly versions: readonly Version[];
   /**
-   * The causal context: opaque bytes, at most `CONTEXT_BYTES_MAX` (`src/rows/context.ts`). Two reads with equal
-   * contexts saw the same versions. Of a key that was never there it is the context that saw nothing.
+   * The causal context: opaque bytes, at most `CONTEXT_BYTES_MAX` (`src/rows/context.ts`). Two reads with
+   * equal contexts saw the same versions. A key that never existed has the empty context.
    */
   readonly context: Uint8Array;
 }
@@ -79,9 +80,12 @@ export type CollectionDone = (error: CodedError | undefined, collection: Collect
 
 export type VersionsDone = (error: CodedError | undefined, versions: Versions | undefined) => void;
 
-/** How far a write has come; it goes on changing after `done`, until every replica answered. */
+/** A write's replication progress. It keeps changing after `done`, until every replica has replied. */
 export interface WriteProgress {
-  /** Nodes that made it durable so far: replicas and stand-ins for them, the coordinator included. */
+  /**
+   * Number of nodes on which the write is durable so far: replicas and fallback nodes, including the
+   * coordinator.
+   */
   readonly acknowledgements: number;
   /** True when no more acknowledgements will come. */
   readonly settled: boolean;
@@ -89,7 +93,7 @@ export interface WriteProgress {
 
 export type WriteDone = (error: CodedError | undefined, progress: WriteProgress | undefined) => void;
 
-/** An error an update function answers with: the words of a Redis error (`WRONGTYPE Operation …`). */
+/** An error reply from an update function, with the text of a Redis error (`WRONGTYPE Operation …`). */
 export class UpdateError {
   readonly message: string;
   constructor(message: string) {
@@ -97,23 +101,23 @@ export class UpdateError {
   }
 }
 
-/** What an update function may answer; it travels between nodes when the update was forwarded. */
+/** The reply of an update function. It is sent between nodes if the update was forwarded. */
 export type UpdateReply = null | number | bigint | string | Uint8Array | UpdateError | readonly UpdateReply[];
 
 export interface UpdateResult {
   readonly reply: UpdateReply;
-  /** What to store; left out, nothing is written. */
+  /** The value to store. If omitted, nothing is written. */
   readonly body?: RowBody;
   /**
-   * The body is a new value that owes nothing to the one that was there: without an expiry it gets that of the
-   * policy, as it does where there was none.
+   * The body replaces the old value instead of modifying it. If it has no expiry, it gets the policy's, like
+   * a new key.
    */
   readonly isNew?: boolean;
 }
 
 /**
- * A read-modify-write of one key, as a pure function, run at the key's coordinator. `current` is
- * undefined for a key that is not there. It may run again on another state, so it must not keep anything
+ * A read-modify-write of one key: a pure function that runs on the key's coordinator. `current` is undefined
+ * if the key does not exist. The function may be retried on a different state, so it must keep no state
  * between calls.
  */
 export type UpdateFunction = (
@@ -127,53 +131,60 @@ export interface UpdateContext {
   /** Wall time, milliseconds. */
   readonly wall: number;
   /**
-   * The causal context of `current` (`Versions.context`), for updates that depend on it. Where `current` was made in
-   * the same round and is not written yet, an empty one that equals nothing but itself: see `KeysView.versions`.
+   * Returns the causal context of `current` (`Versions.context`). If `current` was produced in the same
+   * update batch and is not yet written, returns an empty context that equals only itself; see
+   * `KeysView.versions`.
    */
   contextOf(): Uint8Array;
 }
 
 /**
- * Thrown by a view for a key of which nothing was heard yet: when it was, the round runs its programs again. A program may go on to
- * find out which others it will need, and throw it at the end.
+ * Thrown by a view for a key that has not been read yet. The batch reads the key and then reruns its
+ * transactions. A transaction may catch it, continue in order to discover the other keys it needs, and
+ * rethrow it at the end.
  */
 export class KeyUnknown {}
 
 /**
- * The keys of one slot, as the programs of a round see them: what a quorum holds, and over it what the programs before
- * wrote. What it throws ends the program, and nothing of it is written.
+ * The keys of one slot as a transaction sees them: the result of a quorum read, overlaid with the writes of
+ * earlier transactions in the batch. An exception from the view aborts the transaction and discards its
+ * writes.
  */
 export interface KeysView {
-  /** Wall time, milliseconds: the same for all of a round. */
+  /** Wall time in milliseconds, constant within a batch. */
   readonly wall: number;
-  /** Key and value of one pair together, bytes. */
+  /** Maximum combined size of a key and its value, in bytes. */
   readonly pairBytesMax: number;
-  /** The live value; undefined for no such key. @throws CodedError if no quorum could tell */
+  /**
+   * Returns the live value, or undefined if the key does not exist. @throws CodedError if the quorum read
+   * failed
+   */
   get(key: ByteString): RowBody | undefined;
   /**
-   * All values of a key. The context of a value that was written in this round is an empty array that no reader was
-   * ever given, and the same one for as long as the value stands.
+   * Returns all versions of a key. A value written in this batch has as its context a unique empty array,
+   * which no reader has received and which stays the same until the value changes.
    */
   versions(key: ByteString): Versions;
   /**
-   * Writes or deletes.
-   * @param isNew it owes nothing to the value that was there: without an expiry it gets that of the policy
-   * @throws CodedError `pair-too-large`, `clock-offset`: the key is as it was, and the program may go on
+   * Writes or deletes a key.
+   * @param isNew the body replaces the old value: if it has no expiry, it gets the policy's
+   * @throws CodedError `pair-too-large`, `clock-offset`: the key is unchanged, and the transaction may
+   *   continue
    */
   put(key: ByteString, body: RowBody, isNew: boolean): void;
-  /** What a key holds as a collection: changes of it are written with the rest. */
+  /** Opens a key as a collection. Changes to it commit with the rest of the transaction. */
   collection(key: ByteString): Collection;
 }
 
 /**
- * A read-modify-write of keys of one slot, as a pure function, run at the slot's coordinator: all it writes is written,
- * or nothing. It may run again on another state.
+ * A transaction: an atomic read-modify-write of keys in one slot. It is a pure function that runs on the
+ * slot's coordinator, and may be retried on a different state.
  */
 export interface Program {
-  /** The keys that it surely touches, so that a quorum is asked for all at once. */
+  /** Returns the keys that it is known to access, so that one quorum read can fetch them all. */
   keysOf(args: readonly Uint8Array[]): readonly ByteString[];
   run(view: KeysView, args: readonly Uint8Array[]): UpdateReply;
-  /** Both for these arguments, of a program for which it takes its time to read them. */
+  /** Parses the arguments once for both `keysOf` and `run`, where parsing is expensive. */
   prepare?(args: readonly Uint8Array[]): PreparedProgram;
 }
 
@@ -203,36 +214,36 @@ export type ScanDone = (error: CodedError | undefined, page: ScanPage | undefine
 
 export type CountDone = (error: CodedError | undefined, count: number) => void;
 
-/** A policy in force. */
+/** A policy in effect. */
 export interface PolicyEntry {
   /** Empty for the default. */
   readonly prefix: ByteString;
   readonly policy: Policy;
-  /** `default` and `config` as this node's configuration says; `run-time` on all nodes. */
+  /** `default` and `config` come from this node's configuration; `run-time` policies apply on all nodes. */
   readonly origin: 'default' | 'config' | 'run-time';
-  /** When it was set at run time, milliseconds since 1970; else 0. */
+  /** When it was set at run time, in Unix milliseconds; otherwise 0. */
   readonly time: number;
 }
 
-/** How far a change of a policy has come. */
+/** The result of propagating a policy change. */
 export interface PolicyChange {
-  /** Members that made it durable and go by it, the one that took it included. */
+  /** Members that stored it durably and apply it, including the coordinator. */
   readonly acknowledged: readonly NodeId[];
-  /** Members that were away or did not answer: they learn it when they are reached again. */
+  /** Members that were unavailable or did not reply. They learn the change when they reconnect. */
   readonly missed: readonly NodeId[];
 }
 
 export type PolicyDone = (error: CodedError | undefined, change: PolicyChange | undefined) => void;
 
 /**
- * Makes the version that is to take the place of those that stand; there are several when they were written at the same
- * time. What it throws is thrown to who asked, and nothing is changed.
+ * Computes the version that replaces the current ones, of which there are several after concurrent writes. If
+ * it throws, the exception reaches the caller and nothing changes.
  */
 export type VersionsChange = (versions: readonly Uint8Array[]) => Uint8Array;
 
 export type FlushDone = (error: CodedError | undefined) => void;
 
-/** A member as the node sees it now. */
+/** This node's current view of a member. */
 export interface MemberView {
   readonly id: NodeId;
   readonly host: string;
@@ -243,47 +254,53 @@ export interface MemberView {
   readonly weight: number;
   /** Whether requests are sent to it. Always true for the node itself. */
   readonly live: boolean;
-  /** Milliseconds since something was heard from it; 0 for the node itself. */
+  /** Milliseconds since its last message; 0 for the node itself. */
   readonly silenceMs: number;
   /** Estimated 95th percentile of its reply time, milliseconds; 0 before the first. */
   readonly replyP95Ms: number;
-  /** What this node makes of it: `down` is taken for dead, `left` said goodbye. */
+  /** Its membership status: `down` means presumed dead, and `left` that it announced its shutdown. */
   readonly status: 'alive' | 'suspect' | 'down' | 'left';
-  /** Its boot number as far as it is known: higher with each start, and when it contradicts a rumour. */
+  /** Its last known boot number, which rises with each start and whenever it refutes a suspicion. */
   readonly incarnation: number;
-  /** How strange its silence is: -log10 of the chance that it only speaks late. 0 for the node itself. */
+  /**
+   * Phi accrual suspicion level: -log10 of the probability that its next message is merely late. 0 for the
+   * node itself.
+   */
   readonly phi: number;
-  /** Our pipe to it is open. */
+  /** The outgoing connection to it is open. */
   readonly reachable: boolean;
-  /** It does not answer us, and lives: this member heard it last. */
+  /** If it is alive but does not answer this node, the member that last heard from it. */
   readonly seenThrough: NodeId | undefined;
-  /** It lost data and is being rebuilt since this wall time, milliseconds, as it says; 0 while it is whole. */
+  /** Wall time in milliseconds since which it has been rebuilding lost data, as it gossips; otherwise 0. */
   readonly rebuildingSince: number;
-  /** The epoch of the topology it knows, durably, as it says; 0 while that was not heard. */
+  /** The topology epoch that it has stored durably, as it gossips; 0 if unknown. */
   readonly epoch: number;
-  /** The greatest epoch that asks nothing of it any more, as it says: a change waits until all say its epoch. */
+  /**
+   * The latest epoch that it has settled, as it gossips. A topology change advances once all members have
+   * settled the current epoch.
+   */
   readonly settledEpoch: number;
 }
 
-/** Figures of hints (`src/node/handoff/`): counters since start, and gauges. */
+/** Hinted handoff statistics (`src/node/handoff/`): counters since startup, and gauges. */
 export interface HintFigures {
-  /** Hints kept for absent members now, and the bytes of their keys and rows. */
+  /** Number of hints stored for other members, and the total size of their keys and rows. */
   readonly hints: number;
   readonly hintBytes: number;
-  /** 1 while those from before the start are still being counted: the two above are then too low. */
+  /** 1 while hints from earlier runs are still being counted, so that the two gauges above are too low. */
   readonly hintsLoading: number;
-  /** Of these, those met and found to fail their checksum; and how many were found so since start. */
+  /** Stored hints known to fail their checksum, and the number found since startup. */
   readonly hintsUnreadable: number;
   readonly hintsDamaged: number;
-  /** Rows this node took in for others, and refused because a member's share was full. */
+  /** Hinted rows that this node accepted, and those that it rejected because the target's quota was full. */
   readonly hintsAccepted: number;
   readonly hintsRefused: number;
-  /** Rows handed over, and rows the target would not take because they are long dead. */
+  /** Rows delivered, and rows that the target rejected as too old. */
   readonly hintsDelivered: number;
   readonly hintStragglers: number;
 }
 
-/** Counters since start, and gauges, for INFO and metrics. Names are stable. */
+/** Counters since startup, and gauges, for INFO and metrics. The names are stable. */
 export interface NodeFigures extends HintFigures, RepairFigures {
   readonly reads: number;
   readonly writes: number;
@@ -297,37 +314,43 @@ export interface NodeFigures extends HintFigures, RepairFigures {
   readonly failuresDeadline: number;
   readonly failuresOverload: number;
   readonly framesDamaged: number;
-  /** Frames that came a second time, or behind later ones, and were not read. */
+  /** Duplicate or reordered frames that were discarded. */
   readonly framesLate: number;
   readonly rowsDamaged: number;
   readonly rowsRefusedClock: number;
-  /** Times this replica found that a key was written as two types at once. */
+  /** Times this replica found a key written concurrently as two different types. */
   readonly typeConflicts: number;
-  /** Times a stand-in was asked to keep a row for a replica that did not take it. */
+  /** Times a fallback node was asked to store a row for a replica that did not accept it. */
   readonly standIns: number;
-  /** Writes under policy `siblings`; reads and updates that met several; writes refused because of too many. */
+  /**
+   * Writes under the `siblings` policy; reads and updates that found siblings; writes rejected because of too
+   * many siblings.
+   */
   readonly siblingWrites: number;
   readonly siblingsMet: number;
   readonly siblingsRefused: number;
-  /** The most siblings that a write here left behind, since the start. */
+  /** The largest number of siblings left by a write on this node since startup. */
   readonly siblingsMost: number;
   /** Requests not answered yet. */
   readonly requestsInFlight: number;
-  /** Writes and flushes that are answered, and whose slowest replicas have not answered yet. */
+  /** Writes and flushes that were answered but still await their slowest replicas. */
   readonly writesUnsettled: number;
   readonly framesSent: number;
   readonly messagesSent: number;
   readonly storage: StorageFigures;
 }
 
-/** `topology` is the epoch that is in force now; `warnings` are whole sentences that whoever asked should read. */
+/** `topology` is the current epoch. `warnings` are complete sentences for the operator. */
 export type TopologyDone = (
   error: CodedError | undefined,
   topology: Topology | undefined,
   warnings?: readonly string[],
 ) => void;
 
-/** What commands do with keys: at a node, or on the view of a transaction (`src/commands/key-commands.ts`). */
+/**
+ * The key operations that commands use. Implemented by the node and by a transaction's view
+ * (`src/commands/key-commands.ts`).
+ */
 export interface KeysApi {
   readonly pairBytesMax: number;
   /** Wall time, milliseconds. */
@@ -336,15 +359,21 @@ export interface KeysApi {
   /** Reads all versions of a key, and the causal context to replace them with. */
   readVersions(key: ByteString, options: RequestOptions, done: VersionsDone): void;
   /**
-   * Reads a key as a collection; what it holds besides is no concern of others.
-   * @param mayBeClosed a large one need not be brought here: it is then `isClosed`
+   * Reads a key as a collection.
+   * @param mayBeClosed a large collection need not be fetched to this node; the result then has `isClosed`
+   *   set
    */
   readCollection(key: ByteString, options: RequestOptions, done: CollectionDone, mayBeClosed?: boolean): void;
-  /** The same with `mayBeClosed`, and cheaper, for who needs no more than `Values`. Where it is left out, nothing is gained by it. */
+  /**
+   * A cheaper `readCollection` with `mayBeClosed`, for callers that need only `Values`. Omitted by
+   * implementations where it would be no cheaper.
+   */
   readValues?(key: ByteString, options: RequestOptions, done: ValuesDone): void;
-  /** A blind write or delete: it does not look at what was there. See `RequestOptions.context`. */
+  /** A blind write or delete, which does not read the old value. See `RequestOptions.context`. */
   write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void;
-  /** Runs the update function or program registered as `operation` at the coordinator of the key's slot. */
+  /**
+   * Runs the update function or transaction registered as `operation` on the coordinator of the key's slot.
+   */
   update(
     key: ByteString,
     operation: string,
@@ -352,95 +381,113 @@ export interface KeysApi {
     options: RequestOptions,
     done: UpdateDone,
   ): void;
-  /** Classes of events that clients are told of (`events.ts`); 0 for none. */
+  /** Bit mask of the enabled keyspace notification classes (`events.ts`); 0 for none. */
   readonly eventClasses: number;
-  /** Tells clients that asked for it what happened to a key. In a program: once it is acknowledged. */
+  /**
+   * Emits a keyspace notification. Within a transaction, it is deferred until the transaction is
+   * acknowledged.
+   */
   tell(key: ByteString, event: string): void;
-  /** Seconds since the row was used, and how often, where the engine knows (a memory engine). */
+  /** Seconds since the row's last access, and its access frequency. Only the memory engine tracks them. */
   idleSeconds(key: ByteString): number | undefined;
   frequency(key: ByteString): number | undefined;
 }
 
-/** The requests a node takes. `src/node/node.ts` is the one implementation. */
+/** The requests that a node serves. `src/node/node.ts` is the only implementation. */
 export interface NodeApi extends KeysApi {
   readonly id: NodeId;
-  /** 40 hex digits for CLUSTER commands, made from the node's id; the same for ever. */
+  /** 40 hex digits for CLUSTER commands, derived from the node's id and therefore constant. */
   readonly idHex: string;
   readonly clusterName: string;
-  /** The epoch in force here: members, owners, the change under way. */
+  /** The current epoch: members, replica sets and any change in progress. */
   readonly topology: Topology;
-  /** `topology.read`: the owners that reads ask, and that clients are told of. */
+  /** `topology.read`: the replica sets that serve reads and are reported to clients. */
   readonly table: Table;
-  /** N: replicas a key is to have; where there are fewer members, all of them hold it. Policies go by N. */
+  /**
+   * N, the replication factor. With fewer members, every member holds every key. Policies are defined against
+   * N.
+   */
   readonly replicas: number;
   readonly pubsub: PubSubApi;
   readonly scripts: ScriptsApi;
   readonly tracking: TrackingApi;
   monotonic(): number;
-  /** The policy that applies to a key without an override. */
+  /** Returns the policy that applies to a key unless a request overrides it. */
   policyOf(key: ByteString): Policy;
-  /** All policies in force here, by prefix. */
+  /** Returns all policies in effect on this node, by prefix. */
   policies(): readonly PolicyEntry[];
   /**
-   * Sets the policy of a prefix on all nodes, over what their configurations say, or (undefined) unsets what was
-   * set so. Requests that begin afterwards go by it. Done when it is durable at all members that are reached.
+   * Sets the policy of a prefix on all nodes, overriding their configuration. Undefined removes the override.
+   * It applies to requests that start afterwards. Completes when the change is durable on all reachable
+   * members.
    */
   setPolicy(prefix: ByteString, policy: Policy | undefined, done: PolicyDone): void;
   /**
-   * What all nodes are told to know beside policies, by name, the latest last: libraries of functions, say. Another map after each
-   * change.
+   * Cluster metadata that is replicated along with the policies, such as function libraries. Keyed by name,
+   * most recent last. Each change produces a new map.
    */
   readonly notes: ReadonlyMap<ByteString, Uint8Array>;
-  /** Writes some of these on all nodes, or (undefined) drops them: as `setPolicy`, and as durable. */
+  /**
+   * Writes cluster metadata entries on all nodes, with the same durability as `setPolicy`. Undefined deletes
+   * an entry.
+   */
   setNotes(notes: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void;
   /**
-   * The same for notes of which no change is lost to one made at the same time: their names begin with `+`, and
-   * `versionsOf` (`src/coordinator/joined-note.ts`) reads them. An empty version drops one.
+   * Like `setNotes`, for multi-version entries, which preserve concurrent changes. Their names begin with
+   * `+`, and `versionsOf` (`src/coordinator/joined-note.ts`) reads them. An empty version deletes the entry.
    */
   changeVersions(changes: ReadonlyMap<ByteString, VersionsChange>, done: PolicyDone): void;
-  /** Calls `heard` now, and after each change of `notes`. */
+  /** Calls `listener` now, and after each change of `notes`. */
   onNotes(heard: (notes: ReadonlyMap<ByteString, Uint8Array>) => void): void;
   /**
-   * A read that needs nobody else (R=1, the row at hand and durable), at once: the live row, or null for no
-   * such key. Undefined when it is not of that kind, or anything is amiss: then `read` answers.
-   * @param isBrief the row is only looked at before the next write, which may change its bytes
+   * Fast path for a purely local read (R=1, and the row is available without waiting and durable). Returns
+   * the live row, or null if the key does not exist. Returns undefined if the fast path does not apply or
+   * fails; the caller then uses `read`.
+   * @param isBrief the caller uses the row only until the next write, which may overwrite its bytes
    */
   readNow(key: ByteString, options: RequestOptions, isBrief?: boolean): Row | null | undefined;
   /**
-   * A write for which this node alone decides (the one owner of the key, an engine that waits for nothing), at once.
-   * Undefined when it is not of that kind, or anything is amiss: nothing was done, and `write` answers.
+   * Fast path for a purely local write (this node is the only replica, and the engine is synchronous).
+   * Returns undefined, having done nothing, if the fast path does not apply or fails; the caller then uses
+   * `write`.
    */
   writeNow(key: ByteString, body: RowBody, options: RequestOptions): WriteProgress | undefined;
   /**
-   * Live keys of the whole cluster in pages of about `count`, from cursor 0 until it comes back 0.
-   * @param database whose keys to list; those of all if left out. They are given as they are stored (`src/ring/databases.ts`)
+   * Lists the cluster's live keys in pages of about `count`. Start with cursor 0 and continue until it is 0
+   * again.
+   * @param database the database to list; all if omitted. Keys are returned in their stored form
+   *   (`src/ring/databases.ts`)
    */
   scan(cursor: number, count: number, options: RequestOptions, done: ScanDone, database?: number): void;
-  /** How many live keys of database 0 there are in slots `from` to `to` (end excluded), over the whole cluster. */
+  /** Counts the live keys of database 0 in slots [`slotFrom`, `slotTo`) across the cluster. */
   count(slotFrom: number, slotTo: number, options: RequestOptions, done: CountDone): void;
-  /** How many live keys a database has. */
+  /** Counts the live keys of a database. */
   countDatabase(database: number, options: RequestOptions, done: CountDone): void;
-  /** Makes every row written before now dead, in the whole cluster, whatever arrives late: of a database, or of all. */
+  /**
+   * Deletes every row written before now, cluster-wide and including writes that arrive late, in one database
+   * or in all.
+   */
   flush(options: RequestOptions, done: FlushDone, database?: number): void;
   /**
-   * Changes who the members are, or what they weigh. Done when the first epoch of the change is chosen and in
-   * force here: from then on it goes on by itself, whoever crashes, and `topology` and `moves` show how far.
+   * Changes the members or their weights. Completes when the first epoch of the change is chosen and
+   * installed on this node. The change then proceeds by itself and survives crashes; `topology` and `moves`
+   * show its progress.
    */
   changeTopology(request: TopologyRequest, done: TopologyDone): void;
-  /** What this node fetches and gives away for the change under way. */
+  /** Returns this node's rebalancing progress. */
   moves(): MoveFigures;
-  /**
-   * Compares replicas and exchanges what differs; `progress` is called now and then, `done` once. See
-   * `RepairDemand`.
-   */
+  /** Runs anti-entropy on demand. Calls `progress` periodically and `done` once. See `RepairRequest`. */
   repair(demand: RepairDemand, progress: (progress: RepairProgress) => void, done: RepairDone): void;
   members(): readonly MemberView[];
   /**
-   * Whether this node may answer a read of a partition from its own rows: not before a disk that was lost is
-   * made whole that far. `strict` for a linearizable read.
+   * Returns true if this node may serve reads of a partition from its own rows. After a disk loss, that
+   * requires the partition to be rebuilt. Pass `strict` for a linearizable read.
    */
   answersFor(partition: number, strict: boolean): boolean;
   figures(): NodeFigures;
-  /** Everything an operator asks of a node, judged; see `src/node/api/status.ts`. Takes some 100 µs: for people. */
+  /**
+   * Returns the node's status and health verdict; see `src/node/api/status.ts`. Takes about 100 µs, so it is
+   * not for hot paths.
+   */
   status(): NodeStatus;
 }

@@ -1,14 +1,14 @@
 /**
- * Events of keys (keyspace notifications): which there are, and how they are asked for, in the letters of Redis
+ * Keyspace notifications: the event classes, and the letters that enable them in Redis
  * (https://redis.io/docs/latest/develop/use/keyspace-notifications/).
  */
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { UpdateReply } from './api.ts';
 
-/** Letters of classes in the order in which Redis shows them; a class is the bit of its place. */
+/** Class letters in the order in which Redis prints them. A letter's index is its bit in the class mask. */
 const letters = 'g$lshzxetdnKEm';
-/** What `A` stands for. */
+/** The classes that `A` enables. */
 const allClasses = 2 ** 10 - 1;
 /** Redis does not show `n` beside `A`. */
 const shownBesideAll = 'KEm';
@@ -19,20 +19,20 @@ function bitOf(letter: string): number {
 
 const GENERIC: number = bitOf('g');
 const EXPIRED: number = bitOf('x');
-/** A key was made that was not there. */
+/** A key was created. */
 export const EVENTS_NEW: number = bitOf('n');
-/** A key was read that is not there. */
+/** A read missed. */
 export const EVENTS_MISS: number = bitOf('m');
-/** Events go to the channel of their key, `__keyspace@0__:mykey`. */
+/** Publishes events on the key's channel, `__keyspace@0__:mykey`. */
 export const EVENTS_BY_KEY: number = bitOf('K');
-/** Events go to the channel of their name, `__keyevent@0__:del`. */
+/** Publishes events on the event's channel, `__keyevent@0__:del`. */
 export const EVENTS_BY_NAME: number = bitOf('E');
 export const EVENTS_EXPIRED: number = EXPIRED;
 
-/** The note by which all nodes know what is asked for (`NodeApi.notes`). */
+/** The cluster metadata entry (`NodeApi.notes`) that holds the enabled classes. */
 export const EVENTS_NOTE: ByteString = 'notify-keyspace-events';
 
-/** Classes by their letters, as bits; undefined if one is not known. */
+/** Parses class letters into a bit mask. Returns undefined for an unknown letter. */
 export function eventClassesOf(text: string): number | undefined {
   let classes = 0;
   for (const letter of text) {
@@ -49,7 +49,7 @@ export function eventClassesText(classes: number): string {
   return (isAll ? 'A' : '') + shown.join('');
 }
 
-/** Names of events by their class; all others are generic. */
+/** Event names by class. All other events are generic. */
 const names: readonly (readonly [RegExp, number])[] = [
   [/^(set|append|incrby|incrbyfloat|setrange|setbit|pfadd)$/, bitOf('$')],
   [/^h/, bitOf('h')],
@@ -63,7 +63,7 @@ const names: readonly (readonly [RegExp, number])[] = [
 ];
 const classes: Map<string, number> = new Map();
 
-/** The class of an event. */
+/** Returns the class of an event. */
 export function eventClassOf(name: string): number {
   let found = classes.get(name);
   if (found === undefined) {
@@ -74,8 +74,8 @@ export function eventClassOf(name: string): number {
 }
 
 /**
- * The names of the events of an update that was carried out.
- * @param hasWritten it wrote something
+ * Returns the names of the events that an executed update emits.
+ * @param hasWritten the update wrote something
  * @param wall milliseconds
  */
 export type EventsOf = (

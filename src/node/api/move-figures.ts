@@ -1,24 +1,24 @@
-/** What a node tells of the rows it fetches and gives away while owners change; see `src/node/rebalancing/move-handler.ts`. */
+/** Rebalancing statistics; see `src/node/rebalancing/move-handler.ts`. */
 
-/** How far this node has come with the change under way. Zeros when there is none. */
+/** This node's progress in the current topology change. Zeros if there is none. */
 export interface MoveFigures {
-  /** The epoch these figures are about. */
+  /** The epoch that these statistics describe. */
   readonly epoch: number;
-  /** Partitions to be fetched here, and those that are whole. */
+  /** Partitions that this node must copy, and those that it has copied. */
   readonly partitions: number;
   readonly partitionsDone: number;
   readonly rows: number;
   readonly bytes: number;
-  /** What is to come, bytes, by the size of what came; 0 while it is not known. */
+  /** Remaining bytes, extrapolated from the partitions copied so far; 0 while unknown. */
   readonly bytesLeft: number;
   readonly bytesPerSecond: number;
-  /** This node fetches no faster. */
+  /** The rate limit for copying to this node. */
   readonly bytesPerSecondMax: number;
-  /** Members that are waited for: they cannot be reached. */
+  /** Unreachable members that block the copy. */
   readonly waitsFor: readonly string[];
-  /** Partitions held here that belong to others, and are cleaned up once those proved equal. */
+  /** Partitions with orphaned rows on this node. The rows are deleted once their replicas hold them. */
   readonly strays: number;
-  /** Since start: rows and bytes fetched, partitions cleaned up. */
+  /** Since startup: rows and bytes copied, and partitions cleaned up. */
   readonly rowsTotal: number;
   readonly bytesTotal: number;
   readonly partitionsCleaned: number;

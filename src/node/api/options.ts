@@ -1,6 +1,6 @@
 /**
- * What a node is made from: who it is, who the members are, its limits, and its ports. Plain values,
- * so that a composition root, a simulation and an embedding application build the same node.
+ * A node's configuration: identity, members, limits and ports. These are plain values, so that the server,
+ * the simulation and an embedding application all build the same node.
  */
 
 import type { PolicyTable } from '../../coordinator/policy.ts';
@@ -22,48 +22,50 @@ export type Member = TopologyMember;
 
 export interface NodeLimits {
   /**
-   * Key and value of one pair together, bytes. Sessions and cached pages fit under the default; of larger values the
-   * neighbours notice each one, since a node handles a pair in one go.
+   * Maximum combined size of a key and its value, in bytes. The default fits sessions and cached pages. A
+   * node is single-threaded, so larger values delay other requests.
    */
   readonly pairBytesMax: number;
-  /** Siblings a key may have under policy `siblings`; a write that would make more is refused. */
+  /** Maximum siblings per key under the `siblings` policy. A write that would exceed it is rejected. */
   readonly siblingsMax: number;
-  /** Requests not answered yet at this coordinator; beyond it they are refused at once. */
+  /** Maximum unanswered requests on this coordinator. Further requests are rejected immediately. */
   readonly requestsMax: number;
-  /** A request without its own deadline gets this, milliseconds. */
+  /** Default request timeout, in milliseconds. */
   readonly requestTimeoutMs: number;
-  /** A row stamped further ahead of this node's clock is refused, milliseconds. */
+  /** A row whose timestamp is further than this ahead of the local clock is rejected. Milliseconds. */
   readonly clockOffsetMaxMs: number;
-  /** A heartbeat goes to each peer this often, milliseconds. */
+  /** Interval between heartbeats, in milliseconds. */
   readonly heartbeatIntervalMs: number;
-  /** A peer silent for longer is taken for dead until it is heard, milliseconds. */
+  /** A peer that is silent for longer is presumed dead until it is heard again. Milliseconds. */
   readonly silenceMaxMs: number;
   /** Extra requests that hedging may cause, as a share of reads (0.05 is 5%). */
   readonly hedgeShareMax: number;
-  /** Hints kept here for one absent member, keys and rows together, bytes; beyond it hints are refused. */
+  /**
+   * Maximum size of the hints stored for one member, in bytes of keys and rows. Further hints are rejected.
+   */
   readonly hintBytesMax: number;
-  /** Hints are handed over to a member that is back at most so fast, bytes a second. */
+  /** Rate limit for delivering hints, in bytes per second. */
   readonly handoffBytesPerSecond: number;
-  /** Rows that move to this node while owners change are fetched at most so fast, bytes a second. */
+  /** Rate limit for copying rows to this node during rebalancing, in bytes per second. */
   readonly moveBytesPerSecond: number;
-  /** Every partition is compared with its other replicas this often when nothing is amiss, milliseconds. */
+  /** Interval between routine anti-entropy comparisons of a partition, in milliseconds. */
   readonly repairIntervalMs: number;
-  /** Share of this node's time that comparing replicas may take, 0 to 1. */
+  /** Share of this node's time that anti-entropy may use, 0 to 1. */
   readonly repairShareMax: number;
-  /** Between two attempts to raise a partition's tombstone horizon, milliseconds. */
+  /** Interval between attempts to raise a partition's tombstone horizon, in milliseconds. */
   readonly horizonIntervalMs: number;
   /**
-   * A horizon stays so far behind the clock, milliseconds: more than the longest request, a delay of the
-   * network and two clock offsets together. A message later than this is refused as a straggler.
+   * How far a horizon stays behind the clock, in milliseconds. It must exceed the longest request plus one
+   * network delay plus two clock offsets. A message that is later than this is rejected as a straggler.
    */
   readonly horizonMarginMs: number;
-  /** A horizon that has not moved for so long raises an alarm, milliseconds. */
+  /** A horizon that has not advanced for this long raises an alarm. Milliseconds. */
   readonly horizonAlarmMs: number;
-  /** When a collection goes to several rows, and how large these are; `PART_LIMITS` if left out. */
+  /** When a collection is split into part rows, and their size. Defaults to `PART_LIMITS`. */
   readonly parts?: PartLimits | undefined;
-  /** Longer version vectors are pruned; simulations set fewer than the usual ones. */
+  /** Version vectors with more entries are pruned. Simulations lower it. */
   readonly vectorEntriesKept?: number | undefined;
-  /** Bytes of rows in one anti-entropy message; simulations set fewer than the usual 256 KiB. */
+  /** Bytes of rows per anti-entropy message. Simulations lower it from 256 KiB. */
   readonly repairMessageBytes?: number | undefined;
 }
 
@@ -89,21 +91,27 @@ export const NODE_LIMITS_DEFAULT: NodeLimits = {
 export interface NodeOptions {
   readonly id: NodeId;
   readonly clusterName: string;
-  /** The founding members and their table: of use only while no later epoch is known. */
+  /** The bootstrap members and their partition table, used only while no later epoch is known. */
   readonly members: readonly Member[];
   readonly table: Table;
-  /** A later epoch that a member told, for a node that joins; what storage remembers counts if it is newer. */
+  /** For a joining node, the epoch that it fetched from a member. A newer stored epoch overrides it. */
   readonly topology?: Topology;
   readonly policies: PolicyTable;
   readonly durability: Durability;
   readonly limits: NodeLimits;
-  /** Read-modify-writes by name; every node of a cluster must know the same. */
+  /** Read-modify-write operations by name. All nodes of a cluster must register the same ones. */
   readonly updates: ReadonlyMap<string, UpdateFunction | Program>;
-  /** Which updates need a strict policy to be safe; none if left out. Asked for each update of a key without one. */
+  /**
+   * Identifies updates that are safe only under a strict policy. Called for each update of a key that has no
+   * such policy.
+   */
   readonly familyOf?: (operation: string, args: readonly Uint8Array[]) => UpdateFamily | undefined;
-  /** How the events of keys are called that updates make; none if left out. */
+  /** Names the keyspace notifications that updates emit. If omitted, they emit none. */
   readonly eventsOf?: EventsOf;
-  /** Classes of events that clients are told of while nothing was set at run time (`events.ts`); none if left out. */
+  /**
+   * Keyspace notification classes (`events.ts`) that are enabled unless overridden at run time. Defaults to
+   * none.
+   */
   readonly events?: number;
 }
 

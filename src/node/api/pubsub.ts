@@ -1,5 +1,5 @@
 /**
- * Publish and subscribe, as upper layers see it. What is promised is told in docs/coding/publish-subscribe.md.
+ * The publish/subscribe interface for upper layers. See docs/coding/publish-subscribe.md for its guarantees.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -15,27 +15,27 @@ export {
   type TopicKind,
 } from '../../wire/pubsub-messages.ts';
 
-/** Channel and payload together: what fits in a message between nodes, bytes. */
+/** Maximum combined size of channel and payload, in bytes, so that they fit in a peer message. */
 export const MESSAGE_BYTES_MAX: number = 7 * 1024 * 1024;
 
 /**
- * The name under `TOPIC_NODES` by which a subscriber is told that a key has changed, once a turn, without a payload. Such a word may
- * be lost.
+ * Returns the topic under `TOPIC_NODES` that notifies subscribers of changes to a key. Notifications have no
+ * payload, are sent once per event-loop iteration, and may be lost.
  */
 export function topicOfKey(key: ByteString): ByteString {
   return `+${key}`;
 }
 
-/** What one subscription gets of a message that was published. */
+/** A published message as delivered to one subscription. */
 export class Message {
-  /** Of the subscription that it came by. */
+  /** The kind of the matching subscription. */
   readonly kind: InterestKind;
-  /** The pattern that matched, for `TOPIC_PATTERN`; else the channel. */
+  /** The matching pattern for `TOPIC_PATTERN`; otherwise the channel. */
   readonly name: ByteString;
   readonly channel: ByteString;
-  /** Good only while it is handed over. */
+  /** Valid only during delivery. */
   readonly payload: Uint8Array;
-  /** It as it is sent to clients, by the version of their protocol: whoever needs it first makes it, for all. */
+  /** Cached encodings, indexed by RESP version. The first subscriber that needs one fills it in. */
   readonly encoded: (Uint8Array | undefined)[] = [];
 
   constructor(kind: InterestKind, name: ByteString, channel: ByteString, payload: Uint8Array) {
@@ -47,29 +47,29 @@ export class Message {
 }
 
 export interface Subscriber {
-  /** Takes a message. It may unsubscribe while it does. */
+  /** Receives a message. It may unsubscribe during the call. */
   take(message: Message): void;
 }
 
-/** Gauges, and counters since start. */
+/** Gauges, and counters since startup. */
 export interface PubSubFigures {
   /** Names that clients of this node subscribed to. */
   readonly channels: number;
   readonly patterns: number;
   readonly shardChannels: number;
-  /** Messages published at this node; messages sent to other nodes for their subscribers, one a node. */
+  /** Messages published on this node, and messages forwarded to other nodes, counted once per node. */
   readonly published: number;
   readonly forwarded: number;
-  /** Messages handed to subscribers of this node, one a subscription. */
+  /** Messages delivered to local subscribers, counted once per subscription. */
   readonly delivered: number;
-  /** Messages of other nodes that were dropped because too many waited here. */
+  /** Messages from other nodes that were dropped because the queue was full. */
   readonly dropped: number;
 }
 
 export interface PubSubApi {
   /**
-   * Subscribes to names. When `done` was called without an error the subscriber gets whatever is published to them
-   * from then on, at any node that this one is connected to. `overloaded`: there are too many subscriptions.
+   * Subscribes to names. Once `done` reports success, the subscriber receives everything published to them on
+   * any connected node. Fails with `overloaded` if there are too many subscriptions.
    */
   subscribe(
     kind: InterestKind,
@@ -77,10 +77,11 @@ export interface PubSubApi {
     subscriber: Subscriber,
     done: (error: CodedError | undefined) => void,
   ): void;
-  /** Ends subscriptions, at once. Names that there is none to are passed over. */
+  /** Ends subscriptions immediately. Ignores names without a subscription. */
   unsubscribe(kind: InterestKind, names: Iterable<ByteString>, subscriber: Subscriber): void;
   /**
-   * Publishes to a channel. `receivers` are the subscriptions, on all nodes that answered, that it was handed to.
+   * Publishes to a channel. `receivers` counts the subscriptions that received the message, on all nodes that
+   * replied.
    * @param kind `TOPIC_CHANNEL` or `TOPIC_SHARD`
    * @param payload read during the call only
    */
@@ -90,11 +91,11 @@ export interface PubSubApi {
     payload: Uint8Array,
     done: (error: CodedError | undefined, receivers: number) => void,
   ): void;
-  /** How many subscribed to just this name, on all nodes that answer. */
+  /** Counts the subscribers of exactly this name, on all nodes that reply. */
   count(kind: TopicKind, name: ByteString, done: (subscribers: number) => void): void;
   /** A lower bound of `count` without a round trip: the subscribers of this node, and one for each live peer that has any. */
   countAtLeast(kind: TopicKind, name: ByteString): number;
-  /** All names that somebody in the cluster subscribed to. */
+  /** Returns all names that have a subscriber in the cluster. */
   names(kind: TopicKind): ReadonlySet<ByteString>;
   /** The other nodes that are known to subscribe to a name under `TOPIC_NODES`. */
   subscribedNodes(name: ByteString): readonly string[];

@@ -1,58 +1,58 @@
-/** Repair on demand and the figures of anti-entropy, as upper layers see them. */
+/** On-demand repair and anti-entropy statistics, for upper layers. */
 
 import type { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 
-/** What is to be repaired. */
+/** The scope of an on-demand repair. */
 export interface RepairDemand {
-  /** All if left out. */
+  /** Defaults to all partitions. */
   readonly partitions?: readonly number[];
-  /** With whom; all if left out. */
+  /** The peers to compare with. Defaults to all. */
   readonly peers?: readonly NodeId[];
   /**
-   * Also pairs of replicas that the other side compares in its rounds. Left out, this node takes those it is
-   * the first of: all nodes together then cover every pair once.
+   * Also compares the replica pairs whose routine sessions the peer initiates. By default this node covers
+   * only the pairs in which it is first, so that a repair on every node covers each pair once.
    */
   readonly all?: boolean;
 }
 
-/** How far it has come. A pair is a partition with one other replica. */
+/** The progress of a repair. A pair is one partition and one other replica of it. */
 export interface RepairProgress {
   readonly pairs: number;
-  /** Pairs that are equal, and pairs that could not be made equal. */
+  /** Pairs that are in sync, and pairs that could not be synchronized. */
   readonly equal: number;
   readonly failed: number;
-  /** Rows that were found different, and what was done about them. */
+  /** Rows that differed, and how they were resolved. */
   readonly rowsDiffering: number;
   readonly rowsSent: number;
   readonly rowsTaken: number;
   readonly rowsDropped: number;
-  /** Bytes exchanged, and those of rows among them. */
+  /** Total bytes exchanged, and the part that was row data. */
   readonly bytes: number;
   readonly rowBytes: number;
   /** Why the last pair failed; empty when none did. */
   readonly failure: string;
-  /** Monotonic time of the beginning, milliseconds. */
+  /** Monotonic start time, in milliseconds. */
   readonly beganAt: number;
 }
 
 export type RepairDone = (error: CodedError | undefined, progress: RepairProgress) => void;
 
-/** Counters of anti-entropy since start, and gauges, for INFO and metrics. */
+/** Anti-entropy counters since startup, and gauges, for INFO and metrics. */
 export interface RepairFigures {
   readonly repairRowsSent: number;
   readonly repairRowsTaken: number;
   /** Rows deleted here because they were deleted and collected elsewhere. */
   readonly repairRowsDropped: number;
   readonly repairRowBytes: number;
-  /** Bytes of comparisons without those of rows, both directions. */
+  /** Bytes exchanged in both directions, excluding row data. */
   readonly repairMetadataBytes: number;
   /** Rows read from storage. */
   readonly repairRowsRead: number;
-  /** Rounds completed, counted for each peer, and how long the last one took, milliseconds. */
+  /** Rounds completed, counted per peer, and the duration of the last one in milliseconds. */
   readonly repairRounds: number;
   readonly repairRoundMs: number;
-  /** Comparisons that broke off. */
+  /** Sessions that were aborted. */
   readonly repairFailures: number;
   readonly repairSessions: number;
   /** Time spent, milliseconds. */

@@ -1,16 +1,14 @@
-/**
- * Scripts that clients name by their SHA-1, as upper layers see them.
- */
+/** The script cache, for upper layers. Scripts are identified by their SHA-1. */
 
 import type { Script } from '../../ports/scripts.ts';
 
 export interface ScriptsApi {
-  /** Gives a script that some node knows, or undefined. */
+  /** Looks up a script on this node and its peers. Reports undefined if none has it. */
   find(sha: string, done: (script: Script | undefined) => void): void;
-  /** Keeps a script that was run, for a while. */
+  /** Caches a script that was executed. It may be evicted. */
   note(script: Script): void;
-  /** Keeps a script here and at the other nodes, until all are dropped. False if there is no room. */
+  /** Stores a script on all nodes until the cache is flushed. Returns false if the cache is full. */
   load(script: Script): boolean;
-  /** Drops all scripts, everywhere. */
+  /** Flushes the script cache on all nodes. */
   forget(): void;
 }

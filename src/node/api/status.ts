@@ -1,12 +1,11 @@
 /**
- * The status of a node: everything an operator asks of it in one value that can be written as JSON. How it
- * sees the others, what it owes them, what it lacks itself, and what that means.
+ * A node's status as one JSON-serializable value: its view of the members, its hints, repair and rebuild
+ * progress, and a health verdict. Field names include their unit. The verdict explains each problem and what
+ * to do about it.
  *
- * Figures have their unit in their name; the verdict says what they mean in plain words, so that nobody need know what
- * a hint is to know what to do.
- *
- * These are types only; `node-status.ts` fills them in and `verdict.ts` judges. `GET /status`,
- * `dure status`, INFO and the metrics all show this one value. Names are stable: add, never change.
+ * This file has only types: `node-status.ts` fills them in, and `verdict.ts` computes the verdict.
+ * `GET /status`, `dure status`, INFO and the metrics all present this value. Field names are stable: add new
+ * ones, but never rename.
  */
 
 import type { FileFigures } from '../../ports/storage.ts';
@@ -15,13 +14,13 @@ import type { MemberState } from '../../topology/member-state.ts';
 import type { ChangeKind } from '../../topology/topology.ts';
 
 /**
- * - `well`: nothing is amiss that anybody would have to know of.
- * - `degraded`: everything is served; a node or a copy is away, behind, or near a limit.
- * - `critical`: some requests fail now, or will shortly.
+ * - `well`: no problem needs attention.
+ * - `degraded`: all requests are served, but a node or replica is unavailable, lagging, or near a limit.
+ * - `critical`: some requests are failing, or will fail shortly.
  */
 export type Verdict = 'well' | 'degraded' | 'critical';
 
-/** Every reason there is for a verdict other than `well`. */
+/** All reasons for a verdict other than `well`. */
 export type ReasonCode =
   | 'storage-failed'
   | 'storage-full'
@@ -44,14 +43,17 @@ export type ReasonCode =
   | 'horizon-held'
   | 'change-under-way'
   | 'change-waits'
-  // Of the process, not of the node: `src/http/client-limits.ts` and `certificate.ts`.
+  // Reported by the process rather than the node: see `src/http/client-limits.ts` and `certificate.ts`.
   | 'connections-full'
   | 'client-buffers-full'
   | 'certificate-expires'
   | 'certificate-refused'
   | 'peer-unproven';
 
-/** The reasons for which a node refuses requests. Each shows in health and in the metric `dure_refusing`, which has an alert. */
+/**
+ * The reasons for which a node rejects requests. Each appears in the health check and in the metric
+ * `dure_refusing`, which has an alert.
+ */
 export const REFUSAL_CODES: readonly ReasonCode[] = [
   'storage-failed',
   'storage-full',
@@ -65,17 +67,17 @@ export const REFUSAL_CODES: readonly ReasonCode[] = [
   'siblings-full',
 ];
 
-/** One thing that is amiss. */
+/** One problem. */
 export interface StatusReason {
   readonly code: ReasonCode;
   readonly severity: 'degraded' | 'critical';
-  /** The member it is about; empty when it is about the node that says it, or about all. */
+  /** The affected member; empty for the reporting node or the whole cluster. */
   readonly subject: NodeId;
-  /** What is the case: a clause without a full stop. */
+  /** The condition, as a clause without a full stop. */
   readonly what: string;
-  /** What it means for the data and its users. */
+  /** Its impact on data and clients. */
   readonly meaning: string;
-  /** What to do. */
+  /** The recommended action. */
   readonly action: string;
 }
 
@@ -87,202 +89,223 @@ export interface MemberStatus {
   readonly httpPort: number;
   readonly zone: string;
   /**
-   * What it owns: `joining` while it fetches what it is to own after the change under way, `leaving` while it gives
-   * away what it owned before.
+   * Its role in the topology: `joining` while it copies its future partitions, `leaving` while it hands over
+   * its partitions.
    */
   readonly state: MemberState;
-  /** `suspect`: silent, and under suspicion; `down`: taken for dead; `left`: it said goodbye. */
+  /** `suspect`: silent and suspected of failure; `down`: presumed dead; `left`: announced its shutdown. */
   readonly status: 'alive' | 'suspect' | 'down' | 'left';
   /** Whether requests are sent to it. Always true for the node itself. */
   readonly reachable: boolean;
-  /** How unusual its silence is: -log10 of the chance that it is still to be heard. 0 for the node itself. */
+  /**
+   * Phi accrual suspicion level: -log10 of the probability that its next message is merely late. 0 for the
+   * node itself.
+   */
   readonly phi: number;
-  /** Its boot number as this node knows it; rises with each start. */
+  /** Its last known boot number, which rises with each start. */
   readonly incarnation: number;
-  /** Time since a sign of life, milliseconds; 0 for the node itself. */
+  /** Milliseconds since its last message; 0 for the node itself. */
   readonly silenceMs: number;
-  /** Its wall clock less ours, milliseconds; null while it is not known. */
+  /** Its wall clock minus ours, in milliseconds; null if unknown. */
   readonly clockOffsetMs: number | null;
   /** 95th percentile of its reply time, milliseconds; 0 before the first. */
   readonly replyP95Ms: number;
-  /** The member through which it is heard, where this node does not reach it itself; else empty. */
+  /** The member that still reaches it, if this node does not; otherwise empty. */
   readonly seenThrough: NodeId;
   /**
-   * Replication lag: age of the oldest write that this node knows it to lack, milliseconds; 0 for none. Where
-   * hints tell it, it is up to 4 s too high, and never too low. While it is rebuilt, at least `rebuildingMs`:
-   * what it lost is older than that.
+   * Replication lag in milliseconds: the age of the oldest write that it is known to lack; 0 for none. When
+   * derived from hints, it is up to 4 s too high and never too low. During a rebuild it is at least
+   * `rebuildingMs`, since the lost writes are older than that.
    */
   readonly lagMs: number;
-  /** It lost data, and was not whole again for so long, milliseconds, as it says itself; 0 while it is whole. */
+  /** How long it has been rebuilding lost data, in milliseconds, as it gossips; otherwise 0. */
   readonly rebuildingMs: number;
 }
 
 /** Hints for one member. */
 export interface HintTargetStatus {
   readonly target: NodeId;
-  /** Rows kept for it. */
+  /** Number of hints stored for it. */
   readonly count: number;
-  /** Keys and rows together. */
+  /** Total size of their keys and rows. */
   readonly bytes: number;
   /** Age of the oldest one, milliseconds. */
   readonly oldestAgeMs: number;
-  /** `waiting`: it is away. */
+  /** `waiting`: the target is unavailable. */
   readonly state: 'waiting' | 'handing-over';
-  /** Handed over since start. */
+  /** Hints delivered since startup. */
   readonly delivered: number;
-  /** Handed over lately, rows a second. */
+  /** Recent delivery rate. */
   readonly rowsPerSecond: number;
 }
 
-/** Hints this node keeps for absent members. */
+/** The hints that this node stores for other members. */
 export interface HintsStatus {
-  /** Over all members. */
+  /** Total for all members. */
   readonly count: number;
   readonly bytes: number;
-  /** Of these, rows that fail their checksum, as far as they were met: kept, and never handed over. */
+  /** Hints known to fail their checksum. They are kept but never delivered. */
   readonly unreadable: number;
-  /** Hints from before the start are still being counted, or a change is not durable yet: wait before trusting a 0. */
+  /**
+   * Hints from earlier runs are still being counted, or a change is not yet durable. A count of 0 is
+   * unreliable meanwhile.
+   */
   readonly loading: boolean;
-  /** Bound a member, bytes. */
+  /** Quota per member, in bytes. */
   readonly bytesMax: number;
   /** Milliseconds; 0 when there is none. */
   readonly oldestAgeMs: number;
   readonly delivered: number;
-  /** Members for whom there are hints, or were since start. */
+  /** Members that have hints, or had some since startup. */
   readonly targets: readonly HintTargetStatus[];
 }
 
-/** Anti-entropy, over the partitions this node holds a replica of. */
+/** Anti-entropy state of the partitions that this node replicates. */
 export interface RepairStatus {
-  /** A round of all partitions is under way. */
+  /** A round over all partitions is in progress. */
   readonly running: boolean;
-  /** Replicas of partitions to compare with: partitions times the other replicas of each. */
+  /** Number of pairs to compare: one for each partition and each other replica of it. */
   readonly comparisons: number;
-  /** Of these: equal when last compared, */
+  /** Pairs that were equal when last compared. */
   readonly equal: number;
-  /** different when last compared, and not yet made equal, */
+  /** Pairs that differed when last compared and are not yet in sync. */
   readonly differing: number;
-  /** and not compared since start. */
+  /** Pairs not compared since startup. */
   readonly unknown: number;
   /** Time since the last complete round, milliseconds; null before the first. */
   readonly roundAgeMs: number | null;
-  /** How far the round under way has come, 0 to 1; 0 when there is none. */
+  /** Progress of the current round, 0 to 1; 0 if there is none. */
   readonly progress: number;
-  /** Rows sent to and taken from others by anti-entropy since start. */
+  /** Rows that anti-entropy has sent and received since startup. */
   readonly rowsSent: number;
   readonly rowsTaken: number;
-  /** Share of the node's time it took lately, 0 to 1. */
+  /** Recent share of the node's time spent on anti-entropy, 0 to 1. */
   readonly timeShare: number;
-  /** The last comparisons of this node that found rows to differ, the newest first. */
+  /** This node's latest comparisons that found differing rows, newest first. */
   readonly descents: readonly DescentStatus[];
 }
 
-/** How the hash trees of a partition led two replicas to the rows that differed. */
+/** The path through a partition's Merkle trees to the rows that differed between two replicas. */
 export interface DescentStatus {
   readonly peer: string;
   readonly partition: number;
   readonly ageMs: number;
-  /** From below the root down to the buckets of rows: how many hashes a level has, and which differed (the first 16). */
+  /**
+   * For each level from below the root to the leaves: its number of hashes, and the first 16 that differed.
+   */
   readonly levels: readonly { readonly of: number; readonly differing: readonly number[] }[];
   readonly rowsDiffering: number;
   readonly rowsSent: number;
   readonly rowsTaken: number;
 }
 
-/** Tombstone collection in the partitions this node leads. */
+/** Tombstone collection in the partitions whose first replica is this node. */
 export interface HorizonView {
-  /** Age of the least horizon among them, milliseconds; since start if it never rose. */
+  /** Age of their oldest horizon, in milliseconds; the uptime if it never rose. */
   readonly ageMs: number;
   /** Partitions whose horizon is older than `alarmMs`. */
   readonly held: number;
-  /** Who holds up the oldest one, and why; empty when nobody does. */
+  /** The member that blocks the oldest horizon, and why; empty if none does. */
   readonly heldBy: NodeId;
   readonly reason: string;
-  /** Attempts to raise a horizon that did, and that did not, since start. */
+  /** Successful and aborted attempts to raise a horizon since startup. */
   readonly raised: number;
   readonly abandoned: number;
   /** `held` counts horizons older than this, milliseconds. */
   readonly alarmMs: number;
 }
 
-/** Whether this node holds all it ever acknowledged. A node that lost data says so, and is made whole. */
+/**
+ * Whether this node still holds every write that it acknowledged. A node that has lost data reports it and
+ * rebuilds from its peers.
+ */
 export interface PastStatus {
-  /** It vouches for all it holds: `state` is `sure`. */
+  /** The node is authoritative for all its partitions: `state` is `sure`. */
   readonly whole: boolean;
   /**
-   * `asking`: it just started and asks the others whether its disk is the one it had; `new`: it had none;
-   * `lost`: the disk holds less than it acknowledged.
+   * `asking`: it just started and is checking its disk against its peers' records; `new`: its disk was empty;
+   * `lost`: its disk lacks acknowledged writes.
    */
   readonly state: 'sure' | 'asking' | 'new' | 'lost';
-  /** How often it lost its disk. */
+  /** Number of disk losses. */
   readonly generation: number;
-  /** Members that were not heard since it started: one of them may remember more than the disk holds. */
+  /** Members that have not answered the disk check since startup. Any of them may still reveal a loss. */
   readonly unheard: number;
-  /** Partitions it holds a replica of, and those of them it vouches for wholly. */
+  /** Partitions that it replicates, and those that are ready for all reads. */
   readonly partitions: number;
   readonly vouched: number;
-  /** Partitions of which it answers reads, but no linearizable ones. */
+  /** Partitions that are ready for ordinary reads but not for linearizable ones. */
   readonly vouchedLoosely: number;
-  /** How far the rebuilding has come, 0 to 1; 1 when whole. */
+  /** Rebuild progress, 0 to 1; 1 when complete. */
   readonly progress: number;
-  /** Rows taken over by the rebuilding. */
+  /** Rows received by the rebuild. */
   readonly rowsTaken: number;
-  /** For how long it has not been whole, milliseconds; 0 when it is. */
+  /** Milliseconds since it ceased to be authoritative; 0 while it is. */
   readonly sinceMs: number;
-  /** Why it is not whole, in words; empty when it is. */
+  /** Why it is not authoritative; empty while it is. */
   readonly reason: string;
 }
 
 /**
- * Keys under policy `siblings`, as far as requests at this node meet them. "Lately" is the last five to ten minutes.
+ * Statistics of keys under the `siblings` policy, as observed by this node's requests. "Recently" means the
+ * last five to ten minutes.
  */
 export interface SiblingsStatus {
-  /** Since start: reads and updates that met more than one value; writes; writes refused because the key was full. */
+  /**
+   * Since startup: reads and updates that found siblings; writes; writes rejected because the key was at its
+   * limit.
+   */
   readonly reads: number;
   readonly writes: number;
   readonly refused: number;
-  /** Time since the last refusal, milliseconds; null before the first. */
+  /** Milliseconds since the last rejection; null before the first. */
   readonly refusedAgoMs: number | null;
-  /** Beginning of the key that was refused last, and what it has too much of; empty before the first. */
+  /** Prefix of the last rejected key, and the limit that it hit; empty before the first. */
   readonly refusedPrefix: string;
   readonly refusedWhy: string;
   /** `limits.siblingsMax`. */
   readonly valuesMax: number;
-  /** The most values a key had lately, and the beginning of that key. */
+  /** The largest number of siblings seen recently, and the prefix of that key. */
   readonly valuesMost: number;
   readonly valuesMostPrefix: string;
-  /** The most entries of a version vector (20 bytes each) that a write left behind lately, and the beginning of that key. */
+  /** The largest version vector written recently, in entries of 20 bytes, and the prefix of that key. */
   readonly actorsMost: number;
   readonly actorsMostPrefix: string;
-  /** The largest row that a write left behind lately, bytes. */
+  /** The largest row written recently, in bytes. */
   readonly rowBytesMost: number;
-  /** Reads and updates since start by how many values they met: 0 or 1, 2, to 4, to 8, to 16, to 32, to 64, more. */
+  /**
+   * Histogram of siblings per read or update since startup, with upper bounds 1, 2, 4, 8, 16, 32, 64 and
+   * infinity.
+   */
   readonly readsByValues: readonly number[];
-  /** All values they met together. */
+  /** The histogram's sum. */
   readonly readsValuesSum: number;
 }
 
-/** Updates that decide by what is there: `SET … NX`; `INCR` and its kind; a transaction after `WATCH`. */
+/**
+ * Updates that depend on the current value: `SET … NX`; `INCR` and similar commands; a transaction after
+ * `WATCH`.
+ */
 export type UpdateFamily = 'lock' | 'counter' | 'watch';
 
-/** Updates of a family that clients asked this node for, on keys whose policy is not strict. */
+/** Updates of one family that clients sent to this node for keys without a strict policy. */
 export interface UnsafeUpdatesStatus {
   readonly family: UpdateFamily;
-  /** Since start. */
+  /** Since startup. */
   readonly count: number;
-  /** Beginning of the latest such key; empty if its policy is strict by now. */
+  /** Prefix of the latest such key; empty if its policy has since become strict. */
   readonly prefix: string;
 }
 
-/** The policies of key prefixes that this node goes by. */
+/** The policies in effect on this node. */
 export interface PoliciesStatus {
   /** Policies that were set at run time. */
   readonly atRunTime: number;
-  /** When the newest change known here was made, milliseconds since 1970; 0 if there was none. */
+  /** Time of the latest known change, in Unix milliseconds; 0 if there was none. */
   readonly changedAt: number;
-  /** Equal at nodes that know the same changes: 16 hex digits. */
+  /** Hash of the known run-time changes, as 16 hex digits. */
   readonly fingerprint: string;
-  /** Equal at nodes that go by the same policies, those of their configurations included. */
+  /** Hash of all policies in effect, including the configured ones. */
   readonly inForce: string;
 }
 
@@ -290,90 +313,102 @@ export interface StorageStatus {
   readonly engine: string;
   /** Whether data outlives the process. */
   readonly durable: boolean;
-  /** `full`: writes are refused, reads go on; `failed`: the node serves nothing from it any more. */
+  /** `full`: writes are rejected but reads continue; `failed`: the node serves nothing from storage. */
   readonly state: 'ok' | 'full' | 'failed';
-  /** What failed, in words; empty when nothing did. */
+  /** Description of the failure; empty if there was none. */
   readonly failure: string;
   readonly bytesMemory: number;
   readonly bytesDisk: number;
   /** Rows that failed their checksum since start. */
   readonly rowsDamaged: number;
-  /** Left out with the memory engine, and by nodes of the first release. */
+  /** Omitted by the memory engine, and by nodes of release 0.1.0. */
   readonly files?: FileFigures;
 }
 
 export interface PartitionsStatus {
   readonly count: number;
-  /** Those whose requests fail here under the default policy: too few nodes are reachable. */
+  /**
+   * Partitions whose requests fail on this node under the default policy, because too few nodes are
+   * reachable.
+   */
   readonly withoutQuorum: number;
-  /** Those that are served only because stand-ins make up for replicas that are not reachable. */
+  /** Partitions that reach a quorum only with fallback nodes. */
   readonly onStandIns: number;
-  /** Those whose reads fail until a member that is being rebuilt has got them back: too few others are reachable. */
+  /**
+   * Partitions whose reads fail until a member has rebuilt them, because too few other replicas are
+   * reachable.
+   */
   readonly onRebuilding: number;
-  /** Those that belong to others now and of which rows are still here: given away when their owners are equal. */
+  /** Partitions with orphaned rows on this node. The rows are deleted once their replicas hold them. */
   readonly strays: number;
 }
 
-/** A change of the members, or of what they weigh, that is under way; see docs/internals/topology.md. */
+/** A change of members or weights that is in progress; see docs/internals/topology.md. */
 export interface ChangeStatus {
   readonly kind: ChangeKind;
-  /** Members that come, or go, or whose weight changes. */
+  /** Members that join, leave or change weight. */
   readonly nodes: readonly NodeId[];
-  /** Members that are gone for good and are asked nothing any more. */
+  /** Members that were declared permanently lost and are no longer waited for. */
   readonly gone: readonly NodeId[];
-  /** It was given up, and is being taken back. */
+  /** The change was cancelled and is being rolled back. */
   readonly cancelled: boolean;
   /**
-   * `enrol`: those who come are waited for; `copy`: those who will own rows fetch them; `switch`: they are asked from
-   * now on, and the others finish.
+   * `enrol`: waiting for the joining nodes; `copy`: the new replicas copy their rows; `switch`: reads use the
+   * new replicas while the old ones finish.
    */
   readonly phase: 'enrol' | 'copy' | 'switch';
-  /** For how long it has been under way, milliseconds. */
+  /** Milliseconds since the change began. */
   readonly sinceMs: number;
-  /** Members that have not yet said, to this node, that they did what the present epoch asks of them, */
+  /** Members that, as far as this node knows, have not settled the current epoch. */
   readonly busy: readonly NodeId[];
-  /** and of these, those that this node does not reach: the change goes on when they are back. */
+  /** The members of `busy` that this node cannot reach. The change resumes when they return. */
   readonly waitsFor: readonly NodeId[];
-  /** Partitions that this node is to fetch, and those that are here. */
+  /** Partitions that this node must copy, and those that it has copied. */
   readonly partitions: number;
   readonly partitionsDone: number;
   readonly bytes: number;
-  /** By the size of what came; 0 while it is not known. */
+  /** Extrapolated from the partitions copied so far; 0 while unknown. */
   readonly bytesLeft: number;
   readonly bytesPerSecond: number;
 }
 
-/** A node and the cluster as it sees it, at one moment. */
+/** A snapshot of a node and its view of the cluster. */
 export interface NodeStatus {
   readonly node: NodeId;
   readonly cluster: string;
-  /** Of the topology. */
+  /** The topology epoch. */
   readonly epoch: number;
-  /** N. */
+  /** N, the replication factor. */
   readonly replicas: number;
   readonly uptimeMs: number;
   readonly verdict: Verdict;
   /** Worst first; empty exactly when the verdict is `well`. */
   readonly reasons: readonly StatusReason[];
   /**
-   * Nothing is outstanding here: no change is under way, every member is reachable and said that this disk is the one
-   * it knew, this node keeps no hint and no strict write of more than a second ago that another replica may lack, holds nothing that belongs to others, vouches for all it holds, and found every
-   * replica equal when it last compared them. When all nodes say so and `repair.roundAgeMs` is less than the time since the last write, the replicas are equal.
+   * True if this node has no outstanding work:
+   * - No topology change is in progress.
+   * - Every member is reachable and has confirmed this node's disk.
+   * - It holds no hints, no orphaned rows, and no linearizable write older than a second that another replica
+   *   may lack.
+   * - It is authoritative for all its partitions, and every replica was equal when last compared.
+   *
+   * If all nodes are settled and `repair.roundAgeMs` is less than the time since the last write, the replicas
+   * have converged.
    */
   readonly settled: boolean;
   readonly members: readonly MemberStatus[];
   readonly partitions: PartitionsStatus;
   readonly storage: StorageStatus;
-  // A part that this node does not have is left out.
-  /** Left out while no change is under way. */
+  // Sections that do not apply to this node are omitted.
+  /** Omitted unless a change is in progress. */
   readonly change?: ChangeStatus;
   readonly hints?: HintsStatus;
   readonly repair?: RepairStatus;
   readonly horizon?: HorizonView;
   readonly past?: PastStatus;
   readonly policies?: PoliciesStatus;
-  /** Left out while no key under policy `siblings` was met. */
+  /** Omitted until a key under the `siblings` policy has been accessed. */
   readonly siblings?: SiblingsStatus;
-  /** Left out while there were none. */
+  /** Omitted if there were none. */
   readonly unsafeUpdates?: readonly UnsafeUpdatesStatus[];
 }

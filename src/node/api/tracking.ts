@@ -1,38 +1,42 @@
 /**
- * Tracking, as upper layers see it: clients that keep values are told when those are old. What is promised is told in
- * docs/coding/client-side-caching.md.
+ * Key tracking for client-side caching: clients are notified when their cached values become stale. See
+ * docs/coding/client-side-caching.md for the guarantees.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 
-/** Somebody at this node who keeps what it read. */
+/** A client of this node that caches what it reads. */
 export interface CachingClient {
   /**
-   * What it keeps of a key is old, or (undefined) what it keeps of all keys may be. It may come while a read is under way
-   * that brings the old value: then it counts for what that brings.
+   * Invalidates a key, or all keys if undefined. The call may arrive while a read of the old value is in
+   * flight; it then also invalidates that read's result.
    */
   invalidate(key: ByteString | undefined): void;
 }
 
-/** Gauges, and a counter since start. */
+/** Gauges, and a counter since startup. */
 export interface TrackingFigures {
   readonly clients: number;
-  /** Keys that clients of this node may keep, and how many clients keep them, added up. */
+  /** Number of tracked keys, and of pairs of key and client. */
   readonly keys: number;
   readonly items: number;
   readonly prefixes: number;
-  /** Invalidations that clients of this node were told, one a client. */
+  /** Invalidations sent to this node's clients, counted once per client. */
   readonly invalidations: number;
 }
 
 export interface TrackingApi {
-  /** So many keys are remembered; the oldest are invalidated to make room. 0 for as many as memory allows. */
+  /**
+   * Maximum number of tracked keys; the oldest are invalidated to make room. 0 means no limit other than
+   * memory.
+   */
   keysMax: number;
   /**
-   * Begins to tell a client. When `done` was called without an error, all nodes that are reached know that this one wants
-   * to hear of changes.
-   * @param prefixes of keys that it is told of whether it read them or not; those it has already stay
+   * Enables tracking for a client. Once `done` reports success, all reachable nodes report changes to this
+   * node.
+   * @param prefixes key prefixes whose changes the client receives even without a read, added to its existing
+   *   ones
    */
   begin(
     client: CachingClient,
@@ -40,7 +44,7 @@ export interface TrackingApi {
     done: (error: CodedError | undefined) => void,
   ): void;
   end(client: CachingClient): void;
-  /** The client will keep what it reads of the key: to be said before the read begins. It is told of the next change. */
+  /** Tracks a key for the client until the key next changes. Call it before the read begins. */
   track(client: CachingClient, key: ByteString): void;
   readonly figures: TrackingFigures;
 }

@@ -1,16 +1,17 @@
 /**
- * Forwarding: hints for somebody who is not to own their rows, because they left the cluster or the rows moved.
+ * Forwards misdirected hints: those whose target has left the cluster or will no longer replicate the row.
  *
- * The keeper of a hint reads in the topology who owns the row now, and writes the hint anew: for itself it stores the
- * row, for the others it makes a hint each. Only when all of these are durable the old hint is deleted; where one
- * cannot be taken the old one stays, and is tried again later.
+ * The holder looks up the row's replica set and readdresses the hint. If it is a replica itself, it merges
+ * the row and writes reference hints for the others; otherwise it writes a hint with the row for each
+ * replica. It deletes the old hint only when the row is durable in its new places, and otherwise retries
+ * later.
  *
- * It goes by who owns after the change that is under way (docs/internals/topology.md, "Ex-owners"): what is handed to an
- * owner who goes, after those who come in its place asked it for all it had, would go with it. As long as reads ask
- * that owner it gets its hint nevertheless, but only when there are hints for the others. Reference hints are deleted:
- * the row is on a replica, and the others were or are compared with it.
+ * Hints go to the replica set that holds after the current change (docs/internals/hinted-handoff.md). A new
+ * replica copies from each old one only once, so a row delivered later to an outgoing replica would be lost
+ * with it. While that replica still serves reads, it receives the hint too, but only after the hint has been
+ * forwarded. Misdirected reference hints are deleted, since rebalancing copies their rows.
  *
- * Everything can stop anywhere and begin again: hints that are there already are merged with.
+ * Forwarding is idempotent and can restart anywhere: existing hints are merged.
  */
 
 import { assert } from '../../base/assert.ts';
@@ -29,11 +30,11 @@ import { hintKey, hintRowKey, hintsEndOf } from './hint-keys.ts';
 import type { HintBook } from './hint-registry.ts';
 import type { HintTarget } from './hint-target.ts';
 
-/** Hints whose keys are read at a time. */
+/** Hint keys read per page. */
 const pageRows = 256;
-/** Bytes of rows that are being addressed anew at a time, at most. */
+/** Maximum bytes of rows being forwarded at once. */
 const bytesUnderwayMax = 256 * 1024;
-/** Hints that could not be addressed anew are tried again after so long, milliseconds, ever later. */
+/** Bounds of the exponential backoff for hints that could not be forwarded, in milliseconds. */
 const retryMinMs = 500;
 const retryMaxMs = 30_000;
 
@@ -42,26 +43,26 @@ export interface ForwardingOptions {
   readonly book: HintBook;
   readonly storage: Storage;
   readonly log: Log;
-  /** The members that are to own the rows of a slot; none while all are lost. */
+  /** Returns the future replicas of a slot; empty if all of them are lost. */
   readonly owners: (slot: number) => readonly NodeId[];
-  /** Takes a row in as an owner of it. */
+  /** Merges a row into the local replica. */
   readonly merge: (rowKey: RowKey, row: Row, waiter: HintWaiter) => void;
-  /** Asks for `pump` to be called soon. */
+  /** Schedules a call of `pump`. */
   readonly wake: () => void;
 }
 
-/** A full hint on its way to new owners. */
+/** A hinted row that is being forwarded to its new replicas. */
 class ForwardedHint implements HintWaiter {
   readonly id: NodeId;
   readonly rowKey: RowKey;
   readonly row: Row;
-  /** The owners it was addressed to are those of this round. */
+  /** The forwarding generation in which its replicas were chosen. */
   readonly round: number;
   readonly #ended: (forwarded: ForwardedHint, isKept: boolean) => void;
   #labels: number;
   #isKept = true;
 
-  /** @param labels how many times `stored` will be called */
+  /** @param pendingWrites how many times `stored` will be called */
   constructor(
     id: NodeId,
     rowKey: RowKey,
@@ -79,7 +80,8 @@ class ForwardedHint implements HintWaiter {
   }
 
   stored(error: CodedError | undefined): void {
-    // A straggler is dead, or known to all owners: a disk that lost something may bring back a hint that was handed over.
+    // A straggler is deleted or already on all replicas. It can occur when a disk that lost writes restores a
+    // delivered hint.
     if (error !== undefined && error.code !== 'straggler') this.#isKept = false;
     assert(this.#labels > 0, 'each label is heard of once');
     if (--this.#labels === 0) this.#ended(this, this.#isKept);
@@ -92,29 +94,29 @@ class ForwardedHint implements HintWaiter {
 
 export class Forwarding {
   readonly #options: ForwardingOptions;
-  /** Whose hints are gone through, and the keys in hand. */
+  /** The target whose hints are being scanned, and the current page of keys. */
   #target: HintTarget | undefined;
   #cursor: ByteString = '';
   #isLastPage = false;
   #isReading = false;
   #page: RowKey[] = [];
   #next = 0;
-  /** Raised with each change of addresses: a page read before it counts for nothing. */
+  /** Incremented on each topology change, which invalidates pages read earlier. */
   #round = 0;
   #underway = 0;
   #bytesUnderway = 0;
-  /** In this pass a hint stayed. */
+  /** A hint could not be forwarded in this pass. */
   #isLeftOver = false;
   #retryAt = 0;
   #retryMs = retryMinMs;
-  /** Full hints addressed anew, since start. */
+  /** Hinted rows forwarded since startup. */
   forwarded = 0;
 
   constructor(options: ForwardingOptions) {
     this.#options = options;
   }
 
-  /** Members or owners changed: all hints are looked at again. */
+  /** Rescans all hints after a topology change. */
   addressesChanged(): void {
     for (const target of this.#options.book.targets()) if (target.rows > 0) target.misdirect();
     this.#round++;
@@ -125,8 +127,8 @@ export class Forwarding {
   }
 
   /**
-   * Goes on: up to `rowsMax` rows are addressed anew at a time. The hints of another member wait for the next tick: a disk that refuses
-   * writes at once gives back what was deleted, and that would go on for ever.
+   * Continues forwarding, with at most `rowsMax` rows in flight. The next target waits for the next tick: a
+   * disk that rejects writes synchronously restores the deleted hints, which would otherwise loop forever.
    */
   pump(now: number, rowsMax: number): void {
     if (this.#isReading || now < this.#retryAt) return;
@@ -140,11 +142,11 @@ export class Forwarding {
     else if (this.#underway === 0) this.#endPass(now);
   }
 
-  /** The next member some of whose hints may be misdirected. */
+  /** Starts a pass over the next target that may have misdirected hints. */
   #begin(): HintTarget | undefined {
     for (const target of this.#options.book.targets()) {
       if (!target.isMisdirected) continue;
-      // What comes from now on is met in this pass, or asks for another.
+      // A hint that arrives from now on is either seen by this pass or sets the flag again.
       target.isMisdirected = false;
       this.#cursor = hintKey(target.id, '');
       this.#isLastPage = false;
@@ -185,7 +187,7 @@ export class Forwarding {
       this.#retryAt = now + this.#retryMs;
       this.#retryMs = Math.min(retryMaxMs, this.#retryMs * 2);
     } else {
-      // Unless more came meanwhile.
+      // Unless more misdirected hints arrived during the pass.
       target.isForwarded = !target.isMisdirected;
       this.#retryMs = retryMinMs;
     }
@@ -197,7 +199,7 @@ export class Forwarding {
     const claim = book.claimOf(id, slot);
     if (claim === 'stays') return;
     const row = this.#pendingForward(id, rowKey);
-    // What cannot be read is looked into by `src/node/handoff/hint-repair.ts`, whoever it was for.
+    // Damaged hints are resolved by `src/node/handoff/hint-repair.ts`, whatever their target.
     if (row === undefined) return;
     const to = owners(slot);
     if (row === null && claim === 'goes') return;
@@ -219,7 +221,7 @@ export class Forwarding {
     else for (const owner of to) book.accept(owner, rowKey, row, forwarded);
   }
 
-  /** As in the book; undefined also when storage cannot say now. */
+  /** Like `HintRegistry.rowToForward`, but also returns undefined if the storage read fails. */
   #pendingForward(id: NodeId, rowKey: RowKey): Row | null | undefined {
     try {
       return this.#options.book.forwarded(id, rowKey);
@@ -230,14 +232,14 @@ export class Forwarding {
     }
   }
 
-  /** All labels are durable (`isKept`), or one was refused. */
+  /** Called when all writes have completed. `isStored` is false if any was rejected. */
   #ended(forwarded: ForwardedHint, isKept: boolean): void {
     const { book, self, owners, wake } = this.#options;
     const { id, rowKey, row } = forwarded;
     this.#underway--;
     this.#bytesUnderway -= forwarded.bytes;
     wake();
-    // The owners changed meanwhile: the hint is met again, with those of now.
+    // The topology changed meanwhile. The next pass forwards the hint to the current replicas.
     if (forwarded.round !== this.#round) return;
     const now = isKept ? this.#pendingForward(id, rowKey) : undefined;
     const isSame = now !== undefined && now !== null && equalBytes(now, row);
@@ -249,7 +251,7 @@ export class Forwarding {
     this.forwarded++;
     const to = owners(slot);
     if (!to.includes(self)) return;
-    // The row lies here now: that the others lack it is said by reference hints.
+    // The row is now on the local replica, so reference hints suffice for the others.
     for (const owner of to) if (owner !== self) book.refer(owner, rowKey, rowTime(row));
   }
 }

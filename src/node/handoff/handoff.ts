@@ -1,9 +1,9 @@
 /**
- * Handoff: hints on their way to a member that is back.
+ * Delivers hints to a member that is live again.
  *
- * Hints of one target are sent in order, a batch at a time, and each is deleted only when the target has acknowledged
- * it as durable. One that changed meanwhile stays and is sent again. The rate is bounded, batches are smaller while the
- * machine is busy, and a target that does not answer is tried again, ever later.
+ * A target's hints are sent in key order within a window, and each is deleted only after the target
+ * acknowledges it as durable. A hint that changed meanwhile is kept and resent. Delivery is rate-limited, the
+ * window shrinks under load, and an unresponsive target is retried with exponential backoff.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -17,21 +17,21 @@ import type { Budget } from '../shared/throttle.ts';
 import { hintKey, hintRowKey, hintsEndOf } from './hint-keys.ts';
 import type { HintBook } from './hint-registry.ts';
 
-/** Rows and bytes on their way to one target at most. */
+/** Maximum rows and bytes in flight to one target. */
 export const HANDOFF_WINDOW_ROWS = 64;
 const windowBytesMax = 256 * 1024;
 
-/** Hints whose keys are read at a time. */
+/** Hint keys read per page. */
 const pageRows = 512;
 
 const backoffMinMs = 100;
 const backoffMaxMs = 5000;
 
-/** A row on its way. */
+/** A row in flight. */
 export interface Delivery {
   readonly rowKey: RowKey;
   readonly bytes: number;
-  /** The hint, or who owns its row, changed since the row was sent: it stays. */
+  /** The hint or the topology changed after the row was sent, so the hint must be kept. */
   changed: boolean;
 }
 
@@ -39,28 +39,28 @@ export interface HandoffOptions {
   readonly target: NodeId;
   readonly book: HintBook;
   readonly storage: Storage;
-  /** Bytes that may be sent. */
+  /** The token bucket for bytes sent. */
   readonly budget: Budget;
   readonly log: Log;
-  /** Sends a row to the target as a WRITE, and reports back; false if it cannot be sent now. */
+  /** Sends a row to the target and later reports the result. Returns false if it cannot be sent now. */
   readonly send: (handoff: Handoff, delivery: Delivery, row: Row) => boolean;
-  /** Asks for `pump` to be called soon. */
+  /** Schedules a call of `pump`. */
   readonly wake: () => void;
 }
 
-/** The handoff of one target's hints. */
+/** Delivers the hints of one target. */
 export class Handoff {
   readonly #options: HandoffOptions;
-  /** Keys of the page in hand, and the next of them. */
+  /** The current page of keys, and the index of the next one. */
   #page: RowKey[] = [];
   #next = 0;
   #reading = false;
-  /** Where the next page begins; undefined when no pass along the shelf is under way. */
+  /** The start of the next page; undefined between passes. */
   #cursor: ByteString | undefined = undefined;
   #lastPage = false;
   readonly #underway: Map<RowKey, Delivery> = new Map();
   #bytesUnderway = 0;
-  /** In this pass something was crossed off, or there was a pause because of a refusal. */
+  /** Whether this pass resolved a hint, and whether it backed off. */
   #progressed = false;
   #paused = false;
   #live = false;
@@ -68,11 +68,11 @@ export class Handoff {
   #backoffMs = backoffMinMs;
   #rateRows = 0;
   #rateSince = 0;
-  /** Rows and bytes the target acknowledged, and rows it refused for good, since this node started. */
+  /** Since startup: rows and bytes that the target acknowledged, and rows that it rejected as too old. */
   rowsDelivered = 0;
   bytesDelivered = 0;
   stragglers = 0;
-  /** Lately. */
+  /** Recent delivery rate. */
   rowsPerSecond = 0;
 
   constructor(options: HandoffOptions) {
@@ -87,7 +87,7 @@ export class Handoff {
     return this.#options.book.target(this.target)?.rowsReadable ?? 0;
   }
 
-  /** Time passes. `live`: whether the target can be sent to. */
+  /** Updates the target's liveness and the delivery rate. */
   tick(now: number, live: boolean): void {
     if (live !== this.#live) {
       this.#live = live;
@@ -102,8 +102,8 @@ export class Handoff {
   }
 
   /**
-   * Members or owners changed: what is on its way stays here, since the target may be no owner any more by the
-   * time it takes the row.
+   * Keeps the hints that are in flight during a topology change, since the target may no longer be a replica
+   * when it stores them.
    */
   addressesChanged(): void {
     for (const delivery of this.#underway.values()) delivery.changed = true;
@@ -113,7 +113,7 @@ export class Handoff {
     return this.#underway.size === 0;
   }
 
-  /** Sends what may be sent now: up to `rowsMax` rows under way. */
+  /** Sends as much as the budget allows, with at most `rowsMax` rows in flight. */
   pump(now: number, rowsMax: number): void {
     if (!this.#live || now < this.#pausedUntil) return;
     if (this.#cursor === undefined && !this.#begin()) return;
@@ -142,7 +142,7 @@ export class Handoff {
     }
   }
 
-  /** Null when storage cannot say now. */
+  /** Returns null if the storage read fails. */
   #rowToSend(rowKey: RowKey, now: number): Row | undefined | null {
     try {
       return this.#options.book.rowToSend(this.target, rowKey);
@@ -181,7 +181,7 @@ export class Handoff {
     const query = { from, to: hintsEndOf(this.target), limit: pageRows };
     this.#options.storage.range(query, (error, entries) => {
       this.#reading = false;
-      // The target went away meanwhile.
+      // The target became unavailable meanwhile.
       if (this.#cursor !== from) return;
       if (error !== undefined) {
         this.#options.log.write('warn', 'hints-not-read', { target: this.target, code: error.code });
@@ -223,9 +223,9 @@ export class Handoff {
     this.#bytesUnderway -= delivery.bytes;
   }
 
-  // What becomes of a delivery.
+  // Delivery results.
 
-  /** The target holds the row, or a greater one, durably. */
+  /** Handles an acknowledgement: the target durably holds the row or a newer one. */
   stored(delivery: Delivery): void {
     this.#forgetDelivery(delivery);
     this.rowsDelivered++;
@@ -236,27 +236,27 @@ export class Handoff {
     this.#options.wake();
   }
 
-  /** The target did not take the row. */
+  /** Handles a rejection by the target. */
   refused(delivery: Delivery, code: ErrorCode, now: number): void {
     this.#forgetDelivery(delivery);
     if (code !== 'straggler') {
       this.#backOff(now);
       return;
     }
-    // It is older than what all replicas agreed on: dead everywhere, or known to all.
+    // The row is behind the target's fence, so it is either deleted or already on all replicas.
     this.stragglers++;
     this.#progressed = true;
     if (!delivery.changed) this.#options.book.forget(this.target, delivery.rowKey);
     this.#options.wake();
   }
 
-  /** No answer came: the target may hold the row or not. */
+  /** Handles a missing reply. The target may or may not hold the row. */
   lost(delivery: Delivery, now: number): void {
     this.#forgetDelivery(delivery);
     this.#backOff(now);
   }
 
-  /** A window full of refusals is one refusal. */
+  /** Pauses delivery. Failures during a pause do not extend it, so a rejected window counts once. */
   #backOff(now: number): void {
     if (now < this.#pausedUntil) return;
     this.#paused = true;

@@ -1,10 +1,11 @@
 /**
- * Takes in rows for members that are away, and hands them over when they are back.
+ * Hinted handoff: accepts rows for unavailable replicas and delivers them when the replicas return.
  *
- * The book (`src/node/handoff/hint-registry.ts`) keeps them, a handoff a target (`src/node/handoff/handoff.ts`) decides
- * what goes when; this handler is their hands: it reads HINT messages, sends rows as flights with a
- * deadline, looks at who is live, and says how large the van may be while clients are waiting. When
- * members or owners change it has hints addressed anew (`src/node/handoff/forwarding.ts`).
+ * The registry (`src/node/handoff/hint-registry.ts`) stores the hints, and one `Handoff` per target
+ * (`src/node/handoff/handoff.ts`) schedules their delivery. This handler connects both to the node: it
+ * receives HINT messages, sends rows as in-flight requests with a deadline, tracks liveness, and shrinks the
+ * delivery window under client load. After a topology change it has misdirected hints forwarded
+ * (`src/node/handoff/forwarding.ts`).
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -33,19 +34,19 @@ import type { HintBook } from './hint-registry.ts';
 import { HintMender } from './hint-repair.ts';
 import type { HintClaim } from './hint-target.ts';
 
-/** With so many requests under way here, half as many rows are under way in a handoff. */
+/** The number of unanswered client requests at which the delivery window is halved. */
 const requestsHalf = 64;
 
-/** A tick so late says that this node has more to do than it can, milliseconds. */
+/** A gap between ticks that indicates overload, in milliseconds. */
 const tickLateMs = 50;
 
-/** Whatever happens, so many rows go at a time: a busy node must still get rid of its hints. */
+/** The minimum window, so that a busy node still drains its hints. */
 const windowRowsMin = 2;
 
-/** Reading the book back is tried again after so long, milliseconds. */
+/** Retry interval for loading the registry, in milliseconds. */
 const loadRetryMs = 1000;
 
-/** One row of a handoff, on its way. No client waits for it. */
+/** The in-flight delivery of one hint. No client waits for it. */
 class DeliveryFlight extends Flight {
   readonly #context: NodeContext;
   readonly #handoff: Handoff;
@@ -91,7 +92,7 @@ export class HintHandler implements FamilyHandler {
   readonly #handoffs: Map<NodeId, Handoff> = new Map();
   readonly #mender: HintMender;
   readonly #forwarding: Forwarding;
-  /** What was handed to members that are none any more. */
+  /** Counters of handoffs to former members. */
   #deliveredBefore = 0;
   #stragglersBefore = 0;
   #tickedAt = Number.POSITIVE_INFINITY;
@@ -147,7 +148,8 @@ export class HintHandler implements FamilyHandler {
 
   #refusalOf(target: NodeId, rowKey: string, row: Row): CodedError | undefined {
     const context = this.#context;
-    // Who is gone and still named by a table: what is kept for it is addressed anew to the owners.
+    // A removed member may still appear in a partition table. Its hints are accepted and forwarded to the
+    // replicas.
     const isKnown = context.links.get(target) !== undefined || context.topology.ghosts.includes(target);
     if (target === context.self || !isKnown) {
       return new CodedError('unsupported', 'fail', 'a hint for nobody this node could hand it to');
@@ -192,7 +194,7 @@ export class HintHandler implements FamilyHandler {
     this.#mender.tick(now);
   }
 
-  /** The handoff of a member that is none any more ends. */
+  /** Ends the handoff to a former member. */
   #dismiss(id: NodeId, handoff: Handoff, now: number): void {
     handoff.tick(now, false);
     if (!handoff.isIdle) return;
@@ -207,13 +209,13 @@ export class HintHandler implements FamilyHandler {
 
   #pump(now: number): void {
     this.#pumpWanted = false;
-    // What the tick is late by is not known in between: it counts until the next one.
+    // Lateness is measured only at ticks, so the last measurement applies until the next one.
     const rowsMax = this.#windowRows();
     for (const handoff of this.#handoffs.values()) handoff.pump(now, rowsMax);
     this.#forwarding.pump(now, rowsMax);
   }
 
-  /** Fewer rows at a time, the more clients wait for. */
+  /** Returns the window size, which shrinks as more client requests wait. */
   #windowRows(): number {
     const waiting = this.#context.flights.unanswered;
     const rows = Math.floor((HANDOFF_WINDOW_ROWS * requestsHalf) / (requestsHalf + waiting));
@@ -244,12 +246,12 @@ export class HintHandler implements FamilyHandler {
     const flight = new DeliveryFlight(this.#context, handoff, delivery, deadline);
     flights.add(flight);
     flights.noteAnswered(flight);
-    // A HAND under no horizon is stored like a WRITE, and says that the other replicas may lack the row too.
+    // A HAND with horizon 0 is stored like a WRITE, and signals that other replicas may lack the row too.
     writeHand(writer, flight.id, delivery.rowKey, row, 0);
     return true;
   }
 
-  /** Hints kept here and on their way, for `NodeStatus`. */
+  /** Returns the hint section of `NodeStatus`. */
   status(): HintsStatus {
     const { limits, identity } = this.#context;
     const hints = this.#book;
@@ -283,7 +285,7 @@ export class HintHandler implements FamilyHandler {
     };
   }
 
-  /** Counters since start, and gauges, for `NodeFigures`. */
+  /** Returns counters since startup, and gauges, for `NodeStats`. */
   figures(): HintFigures {
     const hints = this.#book;
     const { rows, bytes, unreadable } = hints.totals();
@@ -307,8 +309,8 @@ export class HintHandler implements FamilyHandler {
   }
 
   /**
-   * What gossip says of this node: it holds no full hint stamped at or before this time, milliseconds, and
-   * accepts none from now on, in this run and the next. Rises only while most other members confirm our clock.
+   * Returns the hint watermark to gossip, in milliseconds. This node holds no hinted row at or below it and
+   * will accept none, even after a restart. It rises only while most other members confirm the local clock.
    */
   hintsClosedUpTo(): number {
     const { links } = this.#context;
@@ -319,7 +321,7 @@ export class HintHandler implements FamilyHandler {
   }
 }
 
-/** The members that are to own a slot: after the change that is under way, if there is one. */
+/** Returns the replicas that a slot will have after the current change, if any. */
 function ownersOf(topology: Topology, slot: number): readonly NodeId[] {
   const list = topology.next.preferenceList(slot);
   return list.every((id) => topology.has(id)) ? list : list.filter((id) => topology.has(id));
@@ -331,7 +333,7 @@ function claimOf(topology: Topology, id: NodeId, slot: number): HintClaim {
   return topology.read.preferenceList(slot).includes(id) ? 'goes' : 'none';
 }
 
-/** Whether a node has handed over what it held, and must be asked to keep nothing more. */
+/** Returns true if the node is about to leave, and so must accept no more hints. */
 function isAboutToGo(topology: Topology, self: NodeId): boolean {
   return topology.phase === 'switch' && !topology.read.has(self);
 }

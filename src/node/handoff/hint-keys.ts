@@ -1,7 +1,7 @@
 /**
- * Where hints lie in storage: beside the rows, under a mark of the node's own, sorted by the member they
- * are for and then as the rows themselves are. A target's hints are so one contiguous stretch, which is
- * handed over in key order and can be gone on with wherever it stopped.
+ * The storage keys of hints. They are under the node's metadata prefix, ordered by target and then by row
+ * key. A target's hints are therefore one contiguous range, which is delivered in key order and can be
+ * resumed anywhere.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -9,32 +9,32 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { META_PREFIX } from '../../rows/key.ts';
 
-/** All hints lie from here … */
+/** Inclusive start of the range of all hints. */
 export const HINTS_FIRST: ByteString = `${META_PREFIX}hint`;
-/** … to here, excluded. */
+/** Exclusive end of the range of all hints. */
 export const HINTS_END: ByteString = `${META_PREFIX}hinu`;
 
-/** A node id holds no zero byte, so it ends at the first. */
+/** Builds a hint's key. A node id contains no zero byte, so zero terminates it. */
 export function hintKey(target: NodeId, rowKey: RowKey): ByteString {
   return `${HINTS_FIRST}${target}\0${rowKey}`;
 }
 
-/** The end of a target's hints, excluded. */
+/** Returns the exclusive end of a target's range. */
 export function hintsEndOf(target: NodeId): ByteString {
   return `${HINTS_FIRST}${target}\x01`;
 }
 
-/** The member a hint is for. */
+/** Returns the member that a hint is for. */
 export function hintTarget(key: ByteString): NodeId {
   return key.slice(HINTS_FIRST.length, key.indexOf('\0', HINTS_FIRST.length));
 }
 
-/** The row key of a hint. */
+/** Returns the row key of a hint. */
 export function hintRowKey(key: ByteString): RowKey {
   return key.slice(key.indexOf('\0', HINTS_FIRST.length) + 1);
 }
 
-/** The slot of a hint's row, as `rowKeySlot` of its row key, which is not made for it. */
+/** Returns the slot of a hint's row, without allocating the row key. */
 export function hintSlot(key: ByteString): number {
   const at = key.indexOf('\0', HINTS_FIRST.length) + 1;
   return (key.charCodeAt(at) << 8) | key.charCodeAt(at + 1);

@@ -1,15 +1,14 @@
 /**
- * The hint book: rows this node keeps for members that are away.
+ * The hint registry: stores and counts the hints that this node holds for other members.
  *
- * A *full hint* holds a row of which this node is no replica; it may be the only copy of an acknowledged write, so it
- * is never thrown away. When there is no room for a member, further full hints for it are refused. A *reference hint*
- * only says that a member missed a row: this node is a replica too and has the row itself; a reference that is lost
- * costs time (anti-entropy finds the row) and no data.
+ * A *hint with a row* (a full hint) holds a row that this node does not replicate. It may be the only copy of
+ * an acknowledged write, so it is never discarded; when a target's quota is full, new ones are rejected. A
+ * *reference hint* only records that a member missed a row that this node holds as a replica. Losing one
+ * delays repair until anti-entropy runs, but loses no data.
  *
- * Hints lie in the node's own storage (`hint-keys.ts`), one a row and target: a later row is merged with
- * the earlier one as replicas merge, so a thousand writes of one key are one hint. What is counted here
- * of them is exact at any time, also while the book is read back after a start, and after a batch that
- * storage refused.
+ * Hints live in the node's storage (`hint-keys.ts`), one per row and target. A later row is merged into the
+ * existing hint, so repeated writes of a key produce one hint. The counts stay exact while the registry is
+ * loading after a start, and after storage rejects a write batch.
  */
 
 import { assert } from '../../base/assert.ts';
@@ -35,11 +34,11 @@ export interface HintBookOptions {
   readonly storage: Storage;
   readonly store: HintStore;
   readonly log: Log;
-  /** Keys and values of the hints for one target, together, bytes. */
+  /** Quota per target, in bytes of keys and values. */
   readonly bytesMax: number;
-  /** No hint is accepted that is stamped further behind the clock than this, once that was announced. */
+  /** How far the hint watermark stays behind the clock, in milliseconds. */
   readonly marginMs: number;
-  /** Hints read at a time when the book is read back; 1000 if left out. */
+  /** Hints read per page while loading. Defaults to 1000. */
   readonly pageRows?: number;
 }
 
@@ -48,22 +47,22 @@ export class HintBook {
   readonly #store: HintStore;
   readonly #targets: Map<NodeId, HintTarget> = new Map();
   readonly #closed: HintsClosed;
-  /** How far the hints from before the start are counted; all of them at `HINTS_END`. */
+  /** Hints below this key have been counted. `HINTS_END` when loading is complete. */
   #loadedTo: ByteString = HINTS_FIRST;
-  /** Hints beyond `#loadedTo` that changed since the start: they are counted when the reading gets there. */
+  /** Hints beyond `#loadedTo` that changed since startup. They are counted when loading reaches them. */
   readonly #fresh: Set<ByteString> = new Set();
   #reading = false;
-  /** Times the counting began anew: a page read for an earlier one counts for nothing. */
+  /** Incremented by each recount, which invalidates pages read earlier. */
   #counts = 0;
   readonly #pageRows: number;
-  /** Whom the rows of a slot belong to: to everybody they are kept for, until somebody says otherwise. */
+  /** Returns a target's role in a slot's replica set. The hint handler replaces this default. */
   claimOf: (id: NodeId, slot: number) => HintClaim = () => 'stays';
-  /** Full hints taken, and refused because the target's share is full. */
+  /** Hinted rows accepted, and those rejected because the target's quota was full. */
   accepted = 0;
   refused = 0;
-  /** References not made for want of room. */
+  /** Reference hints skipped for lack of space. */
   referencesSkipped = 0;
-  /** Full hints met that fail their checksum, since start. */
+  /** Hinted rows found to fail their checksum since startup. */
   damaged = 0;
 
   constructor(options: HintBookOptions) {
@@ -82,17 +81,17 @@ export class HintBook {
     );
   }
 
-  /** Whether hints from before the start are still being counted. */
+  /** True while hints from earlier runs are still being counted. */
   get isLoading(): boolean {
     return this.#loadedTo !== HINTS_END;
   }
 
-  /** Whether storage holds exactly what is counted. */
+  /** True if the counts match what is durable in storage. */
   get isDurable(): boolean {
     return !this.isLoading && this.#store.notes.areDurable;
   }
 
-  /** Those hints are or were kept for. */
+  /** Returns the targets that have or had hints. */
   targets(): IterableIterator<HintTarget> {
     return this.#targets.values();
   }
@@ -101,7 +100,7 @@ export class HintBook {
     return this.#targets.get(id);
   }
 
-  /** All hints, their bytes, and how many of them were met and cannot be read. */
+  /** Returns the number and size of all hints, and how many are known to be damaged. */
   totals(): { rows: number; bytes: number; unreadable: number } {
     let rows = 0;
     let bytes = 0;
@@ -114,7 +113,7 @@ export class HintBook {
     return { rows, bytes, unreadable };
   }
 
-  /** Reads `hintsClosedUpTo` back. Call it first. @throws CodedError when storage cannot say. */
+  /** Loads the hint watermark. Call it first. @throws CodedError if the storage read fails. */
   open(): void {
     if (this.#closed.open(this.#options.storage)) return;
     const meaning =
@@ -122,7 +121,7 @@ export class HintBook {
     this.#options.log.write('alarm', 'hint-cutoff-damaged', { meaning });
   }
 
-  /** Counts the hints from before the start, page by page. Call after the start, and again if it failed. */
+  /** Counts the stored hints, page by page. Call it after startup, and again if it failed. */
   load(): void {
     if (this.#reading || !this.isLoading) return;
     const count = this.#counts;
@@ -140,13 +139,13 @@ export class HintBook {
     });
   }
 
-  /** Counts all hints anew: storage may hold some that it had refused. */
+  /** Recounts all hints, since storage may hold writes that it reported as failed. */
   recount(): void {
     this.#counts++;
     this.#reading = false;
     for (const target of this.#targets.values()) target.clear();
     this.#fresh.clear();
-    // What is in write batches is counted as it is then, when the reading gets there.
+    // Hints in pending write batches are counted with their current value when loading reaches them.
     for (const key of this.#store.notes.pendingKeys()) if (key.startsWith(HINTS_FIRST)) this.#fresh.add(key);
     this.#loadedTo = HINTS_FIRST;
     this.load();
@@ -178,12 +177,12 @@ export class HintBook {
     return target;
   }
 
-  /** Whether this node keeps no row for anybody, and knows that. References are no rows. */
+  /** True if this node is known to hold no hinted rows. Reference hints do not count. */
   get isEmpty(): boolean {
     return !this.isLoading && [...this.#targets.values()].every(({ full }) => full.size === 0);
   }
 
-  /** Somebody is no member any more: nothing is left to be remembered, if nothing is kept. */
+  /** Removes the entry of a former member, unless it still has hints. */
   release(id: NodeId): void {
     if (this.#targets.get(id)?.rows === 0) this.#targets.delete(id);
   }
@@ -221,7 +220,7 @@ export class HintBook {
     if (to !== undefined) this.#add(target, key, to);
   }
 
-  /** A batch was not stored: its hints are what they were before it, unless they changed again since. */
+  /** Rolls back the counts for a failed write batch, except for hints that have changed again since. */
   #lost(lost: ReadonlyMap<ByteString, Uint8Array | undefined>): void {
     for (const [key, value] of lost) {
       if (!key.startsWith(HINTS_FIRST) || this.#store.notes.isLaid(key)) continue;
@@ -229,7 +228,7 @@ export class HintBook {
     }
   }
 
-  /** The hint, or undefined if there is none or storage gives none for now. */
+  /** Returns the hint, or undefined if there is none or the storage read fails. */
   #peek(key: ByteString): Uint8Array | undefined {
     try {
       return this.#store.notes.get(key);
@@ -239,12 +238,12 @@ export class HintBook {
     }
   }
 
-  // Taking.
+  // Storing hints.
 
   /**
-   * Keeps a row for `target`, as a full hint. `waiter` is told when it is durable, or why it is not kept:
-   * `overloaded` when the target's share is full, `straggler` for a row that is too old to be promised.
-   * The row must be intact, its stamp believed and observed.
+   * Stores a hint with a row for a target. `waiter` is notified when it is durable or rejected: `overloaded`
+   * if the target's quota is full, `straggler` if the row is at or below the watermark. The caller must have
+   * verified the row's checksum, and checked and observed its timestamp.
    */
   accept(id: NodeId, rowKey: RowKey, row: Row, waiter: HintWaiter): void {
     if (rowTime(row) <= this.#closed.closed) {
@@ -254,7 +253,7 @@ export class HintBook {
       return;
     }
     if (this.#store.isFlushed(rowKey, row)) {
-      // Dead on arrival; the replica answers for the flush.
+      // A flush has already deleted the row. The replica acknowledges once the flush mark is durable.
       this.#store.merge(rowKey, row, waiter);
       return;
     }
@@ -265,7 +264,8 @@ export class HintBook {
     const oldRow = old !== undefined && isFullHint(old) ? this.#intact(id, rowKey, old) : undefined;
     const isDamaged = oldRow === undefined && old !== undefined && isFullHint(old);
     if (isDamaged && (isSiblingsRow(row) || compareRowStamps(old, row) > 0)) {
-      // A late row does not take the place of a newer one that was acknowledged, damaged as it is; siblings of none.
+      // A damaged hint may hold an acknowledged write, so neither an older row nor a row with siblings may
+      // replace it.
       waiter.stored(unreadableError('fail'));
       return;
     }
@@ -290,7 +290,10 @@ export class HintBook {
     target.onChanged?.(rowKey);
   }
 
-  /** The hint; null if storage cannot say, and `waiter` was told so. A damaged one is as good as none. */
+  /**
+   * Returns the stored hint, without verifying it. If the storage read fails, notifies `waiter` and returns
+   * null.
+   */
   #lookup(key: ByteString, waiter: HintWaiter | undefined): Uint8Array | undefined | null {
     try {
       return this.#store.notes.get(key);
@@ -302,8 +305,8 @@ export class HintBook {
   }
 
   /**
-   * Notes that `target` lacks a row this node holds as a replica; `time` is the stamp's, milliseconds.
-   * Costs nothing but memory if that is noted already. Left out when there is no room.
+   * Stores a reference hint: the target lacks a row that this node holds as a replica. `time` is the row's
+   * timestamp in milliseconds. Writes nothing if a hint exists already or there is no space.
    */
   refer(id: NodeId, rowKey: RowKey, time: number): void {
     const target = this.#makeTarget(id);
@@ -319,15 +322,16 @@ export class HintBook {
       }
       this.#changed(target, key, undefined, value);
     }
-    // Also if it was noted: what is on its way to the target may be an older row.
+    // Also for an existing hint, since a delivery in flight may carry an older row.
     target.onChanged?.(rowKey);
   }
 
-  // Serving.
+  // Serving reads.
 
   /**
-   * Tells `out` the greatest row kept here for anybody, once that is durable; the stamp of none if none.
-   * @param replicas whose hints there may be, for the time in which the book is not read back yet
+   * Reports the merge of all hinted rows for a key to `out` once they are durable, or the null timestamp if
+   * there are none.
+   * @param replicas targets to check as well while the registry is still loading
    */
   read(rowKey: RowKey, replicas: readonly NodeId[], out: HintReader): void {
     const keys: ByteString[] = [];
@@ -352,9 +356,9 @@ export class HintBook {
   }
 
   /**
-   * What is kept of a row for anybody, merged, durable or not; undefined for none.
-   * @param keys the hints it is made of are added here
-   * @throws CodedError when storage failed, or what it holds is damaged.
+   * Returns the merge of all hinted rows for a key, durable or not, or undefined if there are none.
+   * @param keys receives the keys of the contributing hints
+   * @throws CodedError if storage failed or a hint is damaged.
    */
   held(rowKey: RowKey, replicas: readonly NodeId[], keys: ByteString[] = []): Row | undefined {
     let best: Row | undefined;
@@ -367,7 +371,8 @@ export class HintBook {
       if (this.#intact(id, rowKey, value) === undefined) throw unreadableError('none');
       const merged = best === undefined ? value : mergeRows(rowKey, best, value);
       if (merged === best) continue;
-      // The winner of two alone; of siblings every hint is part of it.
+      // If this hint supersedes the earlier ones, only it must be durable. With siblings, every hint
+      // contributes.
       if (merged === value) keys.length = 0;
       keys.push(key);
       best = merged;
@@ -375,7 +380,7 @@ export class HintBook {
     return best;
   }
 
-  /** The row of a full hint; undefined if it fails its checksum, which is said once and not forgotten. */
+  /** Returns the hinted row, or undefined if it fails its checksum. Damage is recorded and logged once. */
   #intact(id: NodeId, rowKey: RowKey, value: Uint8Array): Row | undefined {
     if (!this.#options.storage.durable || isRowIntact(rowKey, value)) return value;
     const { unreadable } = this.#makeTarget(id);
@@ -389,9 +394,9 @@ export class HintBook {
   }
 
   /**
-   * The stamp a damaged hint seems to have; undefined if there is no such hint any more, or it is readable
-   * after all. Then it does not count as unreadable from now on.
-   * @throws CodedError when storage cannot say.
+   * Returns the apparent timestamp of a damaged hint. If the hint is gone or has become readable, removes it
+   * from the damaged hints and returns undefined.
+   * @throws CodedError if the storage read fails.
    */
   unreadableStamp(id: NodeId, rowKey: RowKey): Stamp | undefined {
     const value = this.#store.notes.get(hintKey(id, rowKey));
@@ -401,37 +406,43 @@ export class HintBook {
     return undefined;
   }
 
-  // Handing over.
+  // Delivering hints.
 
   /**
-   * The row to send for a hint: the one kept, or for a reference the one the replica holds now. Undefined
-   * when there is nothing to send now: the row is not durable yet, or the hint is gone, cannot be read, or was worth nothing and is forgotten.
-   * @throws CodedError when storage cannot say.
+   * Returns the row to deliver: the hinted row or, for a reference hint, the replica's current row. Returns
+   * undefined if the row is not yet durable, or the hint is gone, damaged or obsolete. An obsolete hint is
+   * deleted.
+   * @throws CodedError if the storage read fails.
    */
   rowToSend(id: NodeId, rowKey: RowKey): Row | undefined {
     if (!this.mayHand(id, rowKey)) return undefined;
     const value = this.#get(id, rowKey);
     if (value === undefined) return undefined;
     const row = isFullHint(value) ? this.#intact(id, rowKey, value) : this.#held(rowKey);
-    // Siblings are durable here before anybody hears of them: who had them would else take a power failure for the loss of this disk.
+    // Siblings must be durable locally before they are sent. Otherwise a peer that held them would mistake a
+    // power failure for the loss of this disk.
     const isEarly =
       row !== undefined && !isFullHint(value) && isSiblingsRow(row) && this.#store.isUnderway(rowKey);
     if (isEarly) return undefined;
     if (row !== undefined && !(this.#store.isFlushDurable && this.#store.isFlushed(rowKey, row))) return row;
-    // What cannot be read may be the only copy of its row: see `src/node/handoff/hint-repair.ts`.
+    // A damaged hint is kept, since it may be the only copy of its row: see
+    // `src/node/handoff/hint-repair.ts`.
     if (row !== undefined || !isFullHint(value)) this.forget(id, rowKey);
     return undefined;
   }
 
-  /** Whether a hint may be handed over: who goes gets it when those who come in their place are seen to. */
+  /**
+   * Returns true if a hint may be delivered. An outgoing replica receives it only after it has been forwarded
+   * to the new replicas.
+   */
   mayHand(id: NodeId, rowKey: RowKey): boolean {
     const claim = this.claimOf(id, rowKeySlot(rowKey));
     return claim === 'stays' || (claim === 'goes' && this.#targets.get(id)?.isForwarded === true);
   }
 
   /**
-   * What a hint is: the row of a full one, null for a reference; undefined if it is gone, or cannot be read.
-   * @throws CodedError when storage cannot say.
+   * Returns the hinted row, null for a reference hint, or undefined if the hint is gone or damaged.
+   * @throws CodedError if the storage read fails.
    */
   forwarded(id: NodeId, rowKey: RowKey): Row | null | undefined {
     const value = this.#get(id, rowKey);
@@ -440,8 +451,8 @@ export class HintBook {
   }
 
   /**
-   * A hint that is to be handed over. If storage lost its bytes, nothing is left to hand over: it is given up.
-   * @throws CodedError when storage cannot say now.
+   * Reads a hint for delivery. If storage has lost its value, deletes the hint.
+   * @throws CodedError if the storage read fails temporarily.
    */
   #get(id: NodeId, rowKey: RowKey): Uint8Array | undefined {
     const key = hintKey(id, rowKey);
@@ -454,20 +465,23 @@ export class HintBook {
       const meaning =
         'the disk lost a hint for this member: the member receives the row only if another node also holds it';
       this.#options.log.write('alarm', 'hint-lost', { target: id, meaning });
-      // What it counted for is not known any more.
+      // The lost hint's size and time are unknown.
       this.recount();
       return undefined;
     }
   }
 
-  /** Hints for a member that wait to become durable: storage may not list them. */
+  /** Returns the row keys of a target's hints that are not yet durable, which a range read may miss. */
   pendingOf(id: NodeId): RowKey[] {
     return [...this.#store.notes.pendingKeys()]
       .filter((key) => key.startsWith(hintKey(id, '')))
       .map(hintRowKey);
   }
 
-  /** What the replica holds of the row; undefined also for a damaged one, which others have to mend first. */
+  /**
+   * Returns the local replica's row, or undefined if it is missing or damaged. A damaged row must be repaired
+   * from other replicas first.
+   */
   #held(rowKey: RowKey): Row | undefined {
     try {
       return this.#store.peek(rowKey);
@@ -478,8 +492,8 @@ export class HintBook {
   }
 
   /**
-   * Deletes a hint: its row is durable where it belongs, or worth nothing.
-   * @returns false if it stays for now.
+   * Deletes a hint whose row was delivered or is obsolete.
+   * @returns false if storage rejected the deletion.
    */
   forget(id: NodeId, rowKey: RowKey): boolean {
     const key = hintKey(id, rowKey);
@@ -490,26 +504,26 @@ export class HintBook {
     return true;
   }
 
-  // Up to when hints are closed.
+  // The hint watermark.
 
   /**
-   * A time T, milliseconds as in stamps: this node holds no full hint stamped at or before T, and accepts
-   * none from now on, in this run and the next (`hints-closed.ts`). It never goes back.
+   * The announced watermark, in timestamp milliseconds. This node holds no hinted row at or below it and will
+   * accept none, even after a restart (`hints-closed.ts`). It never falls.
    */
   get hintsClosedUpTo(): number {
     return this.#closed.told;
   }
 
   /**
-   * Raises `hintsClosedUpTo`, durably with the next batch. Call it only while the clock of this node is confirmed by
-   * others: what a clock far ahead promises refuses hints for as long.
-   * @param now the present as a timestamp, milliseconds
+   * Raises the watermark, durably with the next write batch. Call it only while peers confirm the local
+   * clock: a watermark from a clock that is far ahead would reject hints until real time catches up.
+   * @param now the current timestamp, in milliseconds
    */
   closeHintsUpTo(now: number): void {
     this.#closed.raise(now - this.#options.marginMs);
   }
 
-  /** Milliseconds: full hints stamped at or before this are refused. */
+  /** The enforced watermark: hinted rows at or below this time are rejected. Milliseconds. */
   get refusedUpTo(): number {
     return this.#closed.closed;
   }

@@ -1,15 +1,15 @@
 /**
- * The hint mender: looks into rows kept for other members that fail their checksum.
+ * Resolves hinted rows that fail their checksum.
  *
- * A damaged hint is not acknowledged as delivered, and not deleted as though somebody else surely had the row. All that
- * should have the row are asked; when each of them has it, or something newer, the hint may go.
+ * A damaged hint may be the last copy of an acknowledged write, so it is neither delivered nor simply
+ * deleted. Its timestamp is read despite the damage. The node then reads the key from all N replicas as a
+ * linearizable read, which completes only when each holds the newest row. If that row is at least as new as
+ * the hint, or was written after the damage was found, the hint is deleted.
  *
- * The stamp of a damaged row is read all the same. All replicas of the key are asked, under the rules of a
- * linearizable read that ends only when each of them holds what the newest of them held. If that is not older
- * than the damaged row's stamp, or was written after the damage was found, the hint has done its duty. If
- * it is older, or a replica is away, the hint stays, holds back `hintsClosedUpTo` (`hints-closed.ts`), is counted as unreadable,
- * and is looked into again: another node's hint for the same row may still be under way. Should the rot have
- * hit the stamp and made it less, the hint goes too early; the alarm and the count of damaged hints stay.
+ * If the row is older or a replica is unavailable, the hint stays, holds back the watermark
+ * (`hints-closed.ts`), is reported as unreadable, and is checked again later, since another node may still
+ * deliver a hint for the same row. If the damage lowered the timestamp, the hint is deleted too early; the
+ * alarm and the count of damaged hints remain.
  */
 
 import type { Policy } from '../../coordinator/policy.ts';
@@ -23,10 +23,10 @@ import { isTooFarAhead, timestampNow } from '../shared/context.ts';
 import type { HintBook } from './hint-registry.ts';
 import type { HintTarget, UnreadableHint } from './hint-target.ts';
 
-/** Hints looked into at once. */
+/** Maximum concurrent checks. */
 const asksMax = 8;
 const tickMs = 100;
-/** A hint that was not resolved is left alone for so long, milliseconds. */
+/** Delay before an unresolved hint is checked again, in milliseconds. */
 const retryMs = 5000;
 const askTimeoutMs = 1000;
 
@@ -71,7 +71,9 @@ export class HintMender {
     new ReadFlight(context, { rowKey, plan, policy, deadline: now + askTimeoutMs }, heard).start();
   }
 
-  /** The stamp the hint seems to have; undefined if it is unreadable no more, or storage cannot say. */
+  /**
+   * Returns the hint's apparent timestamp, or undefined if it is no longer damaged or the storage read fails.
+   */
   #claimOf(target: HintTarget, rowKey: RowKey): Stamp | undefined {
     try {
       return this.#book.unreadableStamp(target.id, rowKey);
@@ -80,7 +82,7 @@ export class HintMender {
     }
   }
 
-  /** All replicas hold a row of this stamp. */
+  /** Deletes the hint if it is superseded, given that all replicas hold a row with this timestamp. */
   #heard(target: HintTarget, rowKey: RowKey, hint: UnreadableHint, stamp: Stamp): void {
     const context = this.#context;
     const claim = this.#claimOf(target, rowKey);

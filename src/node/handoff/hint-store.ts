@@ -1,7 +1,4 @@
-/**
- * What the hint book asks of the replica, and how it is told: hints are kept in the replica's storage, and the book
- * knows nothing else of it.
- */
+/** The hint registry's interface to the replica, in whose storage the hints live. */
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
@@ -9,7 +6,7 @@ import type { RowKey } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import type { HintReader, HintWaiter } from '../shared/hints.ts';
 
-/** What hints need of the replica (`src/replica/`): its notes, its flush stamp, and the rows it holds. */
+/** The parts of the replica (`src/replica/`) that hints need: its metadata records, flush marks and rows. */
 export interface HintStore {
   readonly notes: {
     get(key: ByteString): Uint8Array | undefined;

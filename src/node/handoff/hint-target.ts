@@ -1,42 +1,42 @@
-/** What a node keeps for one other member, in figures: how much, how old, and what of it cannot be read. */
+/** Per-target hint accounting: size, age and damaged hints. */
 
 import type { NodeId } from '../../ports/transport.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { OldestTime } from './oldest-time.ts';
 
 /**
- * What a member has to do with the rows of a slot: it owns them and will go on to; it owns them until the change
- * under way is done (`goes`); or it does not. What is kept for others than those who stay is *misdirected*.
+ * A target's role in a slot: a replica that `stays`, a replica that `goes` when the current change completes,
+ * or `none`. A hint is *misdirected* unless its target stays.
  */
 export type HintClaim = 'stays' | 'goes' | 'none';
 
-/** Damaged hints of one member that are looked into at a time; others are met again later. */
+/** Maximum damaged hints tracked per target. Others are found again later. */
 export const UNREADABLE_MAX = 1000;
 
-/** A full hint that fails its checksum, since it was met in this run. */
+/** A hinted row that was found to fail its checksum in this run. */
 export class UnreadableHint {
-  /** Wall time it was looked into first, milliseconds; 0 before. */
+  /** Timestamp time of the first check, in milliseconds; 0 before it. */
   since = 0;
-  /** Monotonic time at which the replicas are asked next for its row. */
+  /** Monotonic time of the next check against the replicas. */
   askAt = 0;
   asking = false;
 }
 
 export class HintTarget {
   readonly id: NodeId;
-  /** Hints, and the bytes of their keys and values. */
+  /** Number of hints, and the size of their keys and values. */
   rows = 0;
   bytes = 0;
-  /** Stamp times of the full hints, and of the first row each reference is about. */
+  /** Timestamp times of the hinted rows, and of the first missed write of each reference hint. */
   readonly full: OldestTime = new OldestTime();
   readonly references: OldestTime = new OldestTime();
-  /** Those of the full hints that were met and fail their checksum; they count among `rows`. */
+  /** Hinted rows known to fail their checksum. They are included in `rows`. */
   readonly unreadable: Map<RowKey, UnreadableHint> = new Map();
-  /** Some of the hints may be misdirected, and were not looked at: see `forwarding.ts`. */
+  /** Some hints may be misdirected and have not been scanned yet: see `forwarding.ts`. */
   isMisdirected = false;
-  /** All that are misdirected are kept for those who are to own them as well. */
+  /** All misdirected hints have been forwarded to their future replicas. */
   isForwarded = false;
-  /** Told of a row whose hint changed: what is being handed over is not the last word. */
+  /** Called when a hint changes, so that a delivery in flight does not delete it. */
   onChanged: ((rowKey: RowKey) => void) | undefined = undefined;
 
   constructor(id: NodeId) {
@@ -56,12 +56,15 @@ export class HintTarget {
     this.unreadable.clear();
   }
 
-  /** Hints that can be handed over, as far as is known. */
+  /** Number of hints not known to be damaged. */
   get rowsReadable(): number {
     return Math.max(0, this.rows - this.unreadable.size);
   }
 
-  /** Stamp time of the oldest, milliseconds, some seconds early at most; undefined for none. */
+  /**
+   * Returns the timestamp time of the oldest hint in milliseconds, up to a few seconds early, or undefined if
+   * there is none.
+   */
   oldestTime(): number | undefined {
     const full = this.full.oldest();
     const reference = this.references.oldest();

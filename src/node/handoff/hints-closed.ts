@@ -1,12 +1,12 @@
 /**
- * `hintsClosedUpTo`: the time up to which this node holds no full hint and takes none, kept across starts.
+ * The hint watermark (`hintsClosedUpTo`): this node holds no hinted row at or below it and accepts none.
+ * Other members rely on it to collect tombstones, so it must survive a restart and is made durable before it
+ * is announced.
  *
- * The other members drop tombstones of before that time on this node's word, so the word must also bind the node after
- * a restart: it is durable before it is sent.
- *
- * So there are two times. Hints from before the *closed* one are refused from the moment its note is in the write
- * batch; the *told* one is what the other members hear: it is durable, and was true of the hints on disk when it became
- * so. The closed one is never below the told one, in this run or the next. To spare the disk both move in steps.
+ * There are therefore two values. The *enforced* watermark rejects hints from the moment its record enters a
+ * write batch. The *announced* watermark is durable, and no stored hint was at or below it when it was
+ * announced. The enforced one is never below the announced one, even after a restart. Both advance in steps,
+ * to limit disk writes.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -16,25 +16,28 @@ import { sealed, unsealed } from '../../base/sealed-note.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { META_PREFIX } from '../../rows/key.ts';
 
-/** Lies outside of the stretch of the hints themselves. */
+/** Outside the key range of the hints. */
 export const hintsClosedKey: ByteString = `${META_PREFIX}no-hints-before`;
 
 const noteBytes = 6;
 
-/** A step is this share of the margin: so much later are hints closed than they could be. */
+/** The step size as a share of the margin. The watermark lags by at most one step. */
 const stepShare = 1 / 8;
 
-/** What closing hints needs of its node. */
+/** The watermark's dependencies. */
 export interface HintsClosedNeeds {
-  /** Stores a note with the next batch. */
+  /** Stores a metadata record with the next write batch. */
   readonly note: (
     key: ByteString,
     value: Uint8Array,
     waiter: { stored(error: CodedError | undefined): void },
   ) => void;
-  /** Time at or before which no full hint is held, milliseconds; -Infinity while that is not known. */
+  /**
+   * Returns the latest time at or below which no hinted row is stored, in milliseconds; -Infinity while
+   * unknown.
+   */
   readonly emptyTo: () => number;
-  /** Whether no change of any hint waits to become durable. */
+  /** Returns true if all changes to hints are durable. */
   readonly isSettled: () => boolean;
 }
 
@@ -42,23 +45,21 @@ export class HintsClosed {
   readonly #needs: HintsClosedNeeds;
   readonly #stepMs: number;
   #closed = 0;
-  /** What of the closed line is durable. */
+  /** The latest enforced watermark that is durable. */
   #durable = 0;
   #told = 0;
   #laying = false;
 
-  /**
-   * @param marginMs how far behind the clock hints are closed, milliseconds
-   */
+  /** @param marginMs how far the watermark stays behind the clock, in milliseconds */
   constructor(needs: HintsClosedNeeds, marginMs: number) {
     this.#needs = needs;
     this.#stepMs = marginMs * stepShare;
   }
 
   /**
-   * Reads what an earlier run may have told.
-   * @returns false if the note of it fails its checksum, and says nothing
-   * @throws CodedError when storage cannot say
+   * Loads the watermark of earlier runs.
+   * @returns false if its record fails its checksum and is ignored
+   * @throws CodedError if the storage read fails
    */
   open(storage: Storage): boolean {
     const note = storage.get(hintsClosedKey);
@@ -70,20 +71,26 @@ export class HintsClosed {
     return true;
   }
 
-  /** Milliseconds: no full hint stamped at or before this is held, and none will ever be accepted. */
+  /**
+   * The announced watermark, in milliseconds. No hinted row at or below it is stored or will ever be
+   * accepted.
+   */
   get told(): number {
-    // After a start, or when a batch that was refused brought an older hint back for a while.
+    // Catch up after a start, or after a rejected write batch temporarily restored an older hint.
     if (this.#told < this.#durable && this.#needs.isSettled() && this.#needs.emptyTo() >= this.#durable)
       this.#told = this.#durable;
     return this.#told;
   }
 
-  /** Milliseconds: hints stamped at or before this are refused. */
+  /** The enforced watermark, in milliseconds. Hints at or below it are rejected. */
   get closed(): number {
     return this.#closed;
   }
 
-  /** Closes the time up to `time`, milliseconds, if that is a step further; `told` follows when it is durable. */
+  /**
+   * Raises the enforced watermark towards `time`, in milliseconds, if it gains at least one step. `announced`
+   * follows once the record is durable.
+   */
   raise(time: number): void {
     const to = Math.floor(Math.min(time, this.#needs.emptyTo()));
     if (this.#laying || to <= this.#closed || to - this.#closed < this.#stepMs) return;
@@ -96,7 +103,7 @@ export class HintsClosed {
         this.#laying = false;
         if (error !== undefined) return;
         this.#durable = to;
-        // All that was laid down before the note is settled now: was an older hint brought back by that?
+        // All earlier writes have now succeeded or failed. A failed deletion may have restored an older hint.
         if (this.#needs.emptyTo() >= to) this.#told = to;
       },
     });

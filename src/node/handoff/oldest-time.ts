@@ -1,11 +1,11 @@
 /**
- * How old the oldest of many things is that come and go in any order.
+ * Tracks the approximate minimum of a multiset of times, which are added and removed in any order.
  *
- * Times are counted in buckets of four seconds; the oldest thing lies in the first bucket that is not empty. A heap of
- * all the times would tell it to the millisecond, and cost as much as the things themselves.
+ * Times are counted in four-second buckets, and the oldest is in the first non-empty bucket. A heap would be
+ * exact, but would need an entry per time.
  */
 
-/** Width of a bucket, milliseconds: what `oldest` is too early by at most. */
+/** Bucket width in milliseconds, which bounds the error of `oldest`. */
 const bucketMs = 4096;
 
 export class OldestTime {
@@ -37,11 +37,14 @@ export class OldestTime {
       return;
     }
     this.#buckets.delete(bucket);
-    // It is looked for when somebody asks: buckets empty in any order while hints are handed over.
+    // Recompute lazily, since buckets empty in any order while hints are delivered.
     if (bucket === this.#oldestBucket) this.#oldestKnown = false;
   }
 
-  /** Milliseconds, not later than the oldest and at most four seconds before it; undefined for nothing. */
+  /**
+   * Returns the oldest time in milliseconds, rounded down by up to four seconds, or undefined if there is
+   * none.
+   */
   oldest(): number | undefined {
     if (this.#buckets.size === 0) {
       this.#oldestBucket = Number.POSITIVE_INFINITY;

@@ -1,12 +1,12 @@
 /**
- * Whether it is our own wall clock that is wrong, by a majority of the members.
+ * Decides by majority whether the local wall clock is wrong.
  *
- * Every member that answers heartbeats is a witness (`peer-clock.ts`). Evidence *against* our clock needs most of those
- * who are live; evidence *for* it needs most of all members, so that a node cut off from the others does nothing
- * irreparable by its own clock alone.
+ * Every member that answers heartbeats is a witness (`peer-clock.ts`). Doubting the local clock takes a
+ * majority of the live peers. Confirming it takes a majority of all peers, so that an isolated node does
+ * nothing irreversible based on its own clock alone.
  *
- * A member that came while this node runs and has not answered yet is no witness: taking somebody in must
- * not make anybody doubt.
+ * A member that was added during this run is not a witness until it answers, so that a join cannot affect the
+ * result.
  */
 
 import { PEERS_A_ROUND } from '../../membership/times.ts';
@@ -14,15 +14,15 @@ import type { Log } from '../../ports/log.ts';
 import type { NodeLimits } from '../api/options.ts';
 import type { PeerClock } from './peer-clock.ts';
 
-/** A peer's clock is known for so long after it answered a heartbeat, milliseconds, and at least ... */
+/** A clock sample stays valid for this many milliseconds, or for ... */
 const clockKnownForMs = 10_000;
-/** ... for so many turns of the pings through all members, which take longer in a large cluster. */
+/** ... this many ping cycles through all members, if that is longer, as in a large cluster. */
 const clockKnownForTurns = 3;
 
-/** A change of our wall clock against the monotonic one by more than this is a step, milliseconds. */
+/** A larger change of the wall clock relative to the monotonic clock counts as a step. Milliseconds. */
 const stepMs = 50;
 
-/** A member, as a witness: a `Link`. */
+/** The parts of a `Link` that the vote needs. */
 interface Witness {
   readonly live: boolean;
   readonly isNewcomer: boolean;
@@ -33,10 +33,13 @@ export class ClockMajority {
   readonly #limits: NodeLimits;
   readonly #log: Log;
   #knownForMs = clockKnownForMs;
-  /** Our wall clock less the monotonic one when `doubted` was last decided. */
+  /** Wall clock minus monotonic clock when `doubted` was last decided. */
   #baseMs = 0;
   #decidedAt = 0;
-  /** Most live peers' clocks differed from ours by more than is believed, at the last heartbeat answer or step of our clock. */
+  /**
+   * True if most live peers' clocks differed from ours by more than the limit, as of the last heartbeat reply
+   * or local clock step.
+   */
   doubted = false;
 
   constructor(limits: NodeLimits, log: Log) {
@@ -44,19 +47,22 @@ export class ClockMajority {
     this.#log = log;
   }
 
-  /** There are so many other members from now on. */
+  /** Sets the number of other members. */
   summon(others: number): void {
     const turnMs = (this.#limits.heartbeatIntervalMs * (others + 1)) / PEERS_A_ROUND;
     this.#knownForMs = Math.max(clockKnownForMs, clockKnownForTurns * turnMs);
   }
 
-  /** Whether `doubted` must be decided again: our wall clock was stepped, or the peers that contradicted it answer no more. */
+  /**
+   * Returns true if `doubted` must be decided again, because the wall clock stepped or the contradicting
+   * peers stopped answering.
+   */
   isOutdated(now: number, wall: number): boolean {
     if (this.doubted && now - this.#decidedAt > this.#knownForMs) return true;
     return Math.abs(wall - now - this.#baseMs) > stepMs;
   }
 
-  /** Decides whether most live members' clocks contradict ours, which shows `wall`. */
+  /** Decides whether most live peers contradict the local clock, which reads `wall`. */
   decide(all: Iterable<Witness>, now: number, wall: number): void {
     this.#baseMs = wall - now;
     this.#decidedAt = now;
@@ -66,7 +72,7 @@ export class ClockMajority {
     for (const { live: isLive, isNewcomer, clock } of all) {
       if (!isLive || isNewcomer) continue;
       live++;
-      // A slow answer is no evidence against our clock unless it would be so however long either way took.
+      // A sample counts against our clock only if the offset exceeds the limit despite its uncertainty.
       if (!clock.isSurelyOff(this.#limits.clockOffsetMaxMs, now, wall)) continue;
       far++;
       offsetMs = Math.round(clock.offsetMs(now, wall));
@@ -80,9 +86,9 @@ export class ClockMajority {
   }
 
   /**
-   * Whether most other members' clocks agree with ours at this moment. Unlike `doubted`, which needs
-   * evidence against our clock, this needs evidence for it, and sees a jump at once: it is asked before
-   * something that a wrong clock would make irreparable. A node alone trusts its own clock.
+   * Returns true if most other members' clocks currently agree with ours. Unlike `doubted`, this needs
+   * positive evidence, and it reflects a clock step immediately. Check it before an action that a wrong clock
+   * would make irreversible. A single node trusts its own clock.
    */
   isConfirmed(all: Iterable<Witness>, now: number, wall: number): boolean {
     let witnesses = 0;
@@ -96,7 +102,7 @@ export class ClockMajority {
     return witnesses === 0 || agreeing * 2 > witnesses;
   }
 
-  /** A member's clock less ours as it was measured, milliseconds; null if that is too long ago. */
+  /** Returns a member's clock minus ours in milliseconds, or null if the sample is too old. */
   offsetOf(witness: Witness, now: number, wall: number): number | null {
     return this.#isKnown(witness, now) ? witness.clock.offsetMs(now, wall) : null;
   }

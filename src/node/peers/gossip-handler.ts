@@ -1,6 +1,6 @@
 /**
- * The gossip handler: members who ask whether we reach another one, and who tell that they did. What it
- * means is decided by the membership machine behind the links.
+ * Receives indirect probes (SWIM's ping-req) and their acknowledgements, and passes them through the links to
+ * the membership state machine.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -22,7 +22,7 @@ export class GossipHandler implements FamilyHandler {
 
   message(link: Link, type: number, _id: number, reader: ByteReader): void {
     const target = this.#links.get(readGossipTarget(reader));
-    // A member that we do not know (yet), or ourselves: nothing to say.
+    // The target is undefined for an unknown member or this node, and the message is then ignored.
     if (type === GOSSIP_PROBE) this.#links.probeAsked(link, target, this.#now());
     else if (type === GOSSIP_HEARD) this.#links.probeAnswered(link, target, this.#now());
     else throw new CodedError('protocol', 'none', `gossip message of unknown type ${type}`);

@@ -1,10 +1,10 @@
 /**
- * Handlers: each takes one family of messages between nodes (gossip, hints, repair, …) and keeps what belongs to it.
- * The tens of a message's type name its family. The busiest messages, those of requests, do not pass here:
- * `requests/peer-handler.ts` takes them.
+ * The interface of message handlers. Each handles one family of peer messages (gossip, hints, repair, …) and
+ * owns the related state. A message's family is its type divided by ten. The most frequent messages, those of
+ * client requests, go to `requests/peer-handler.ts` instead.
  *
- * A handler is told of time, of the end of each turn and of members that come and go, and acts through the context; it
- * is pure and synchronous like everything in a node.
+ * A handler is notified of ticks, the end of each event-loop iteration and membership changes, and acts
+ * through the context. Like the rest of the node, it is deterministic and synchronous.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -12,21 +12,24 @@ import type { Topology } from '../../topology/topology.ts';
 import type { Link } from './links.ts';
 
 export interface FamilyHandler {
-  /** The family of its messages: the tens of their types (`src/wire/messages.ts`). */
+  /** The family of its messages: their type divided by ten (`src/wire/messages.ts`). */
   readonly family: number;
   /**
-   * Takes a message: reads its body, all of it and no more.
-   * @throws CodedError `protocol` for one that makes no sense; the peer then starts over on a fresh pipe.
+   * Handles a message. It must consume exactly the message's body.
+   * @throws CodedError `protocol` for a malformed message; the connection is then reset.
    */
   message(link: Link, type: number, id: number, reader: ByteReader): void;
-  /** Time passes; called every few milliseconds, with monotonic milliseconds. */
+  /** Called every few milliseconds, with the monotonic time in milliseconds. */
   tick?(now: number): void;
-  /** The turn ends: last chance to put rows into the write batch and messages into frames. */
+  /** Called at the end of an event-loop iteration: the last chance to add to its write batch and frames. */
   endTurn?(): void;
-  /** Frames of a peer were lost on their way here: an answer that is waited for may have been among them. */
+  /** Called when frames from a peer were lost. They may have held an awaited reply. */
   framesLost?(link: Link): void;
-  /** A member became live, or ceased to be (`link.live`). */
+  /** Called when `link.live` changes. */
   livenessChanged?(link: Link): void;
-  /** Another epoch is in force from now on: links and plans know it already, flights do not yet. */
+  /**
+   * Called when a new epoch is installed: after links and plans are updated, and before in-flight requests
+   * are.
+   */
   topologyChanged?(before: Topology, now: Topology): void;
 }

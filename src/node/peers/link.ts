@@ -1,9 +1,9 @@
 /**
- * A link: one other member as this node meets it: whether a connection to it is open, and when it was heard last.
- * `links.ts` writes to it, everybody else reads.
+ * A link: this node's state for one peer, such as whether the connection is open and when the peer was last
+ * heard. It is maintained by `links.ts`.
  *
- * A member that is dropped from the list keeps its link, dead for ever, in the hands of those who hold it; one that
- * comes back gets another.
+ * When a member is removed, existing references keep its link, which never becomes live again. A member that
+ * rejoins gets a new link.
  */
 
 import { ByteWriter } from '../../base/bytes.ts';
@@ -13,57 +13,59 @@ import { FrameOrder } from '../../wire/frame.ts';
 import type { Member } from '../api/options.ts';
 import { PeerClock } from './peer-clock.ts';
 
-/** Of a link to somebody who is no member any more. */
+/** The `number` of a link to a former member. */
 export const NO_NUMBER = -1;
 
-/** One other member. */
+/** The state of one peer. */
 export class Link {
-  /** What the topology in force says of it. */
+  /** Its entry in the current topology. */
   member: Member;
-  /** Its number in the membership list; it changes with the list, and is `NO_NUMBER` when it is no member any more. */
+  /** Its index in the membership list, which changes with the list; `NO_NUMBER` for a former member. */
   number: number;
   readonly writer: ByteWriter = new ByteWriter(4096);
-  /** Nothing in the frame is urgent: it waits for the next message that is, or for the next tick. */
+  /** The pending frame has only deferred messages. It waits for an urgent message or the next tick. */
   isLate = false;
-  /** Our pipe to it is open. */
+  /** The outgoing connection is open. */
   up = false;
-  /** It was heard since our pipe to it opened: so its own pipe is open too, and it can answer. */
+  /**
+   * It was heard since the outgoing connection opened, so its own connection is open too and it can reply.
+   */
   answers = false;
-  /** The protocol version our connection to it was opened in last; 0 before the first. */
+  /** The protocol version of the latest outgoing connection; 0 before the first. */
   version = 0;
   /** Requests are sent to it. */
   live = false;
-  /** It came while this node ran, and did not answer yet: its clock is no witness for or against ours. */
+  /** It was added during this run and has not answered yet, so it does not take part in the clock check. */
   isNewcomer = false;
   /** The status that was logged last. */
   status = 'alive';
   /** Monotonic time we last heard from it. */
   heardAt = 0;
-  /** Our pipe was opened, or given up, at this monotonic time. */
+  /** Monotonic time at which the connection was last opened or reset. */
   resetAt = 0;
-  /** Something was sent to it since the last tick, and nothing heard since. */
+  /** A message was sent to it since the last tick, and nothing has been received since. */
   wanted = false;
-  /** Raised when the pipe breaks: an answer owed from before is owed no more. */
+  /** Incremented when the connection breaks, which cancels pending replies. */
   generation = 0;
   readonly clock: PeerClock = new PeerClock();
-  /** The heartbeat it owes an answer to; -1 for none since it was started anew. */
+  /** The sequence number of the latest ping; -1 if none was sent since the peer restarted. */
   pingSequence = 0;
-  /** The ping that said goodbye, until it was answered; undefined while there is none. */
+  /** The ping that announced this node's shutdown, until it is answered. */
   goodbyeSequence: number | undefined = undefined;
   /**
-   * Acknowledgements that wait until it told what it remembers of our disk, and that is durable; undefined from then on
-   * (`docs/internals/lost-disks.md`).
+   * Acknowledgements that are withheld until the peer's answer to the disk check is durable; undefined
+   * afterwards (`docs/internals/lost-disks.md`).
    */
   withheld: StoredWaiter[] | undefined = undefined;
   /** Number of the last frame sent to it in this run. */
   frameSequence: number;
   readonly replyTime: ReplyTime = new ReplyTime();
-  /** How long it takes to say yes to a guarded write, and to store it. */
+  /** Its latency for accepting and storing a conditional write. */
   readonly takeTime: ReplyTime = new ReplyTime();
-  /** Turns away its doubled and late frames. */
+  /** Discards its duplicate and reordered frames. */
   readonly frameOrder: FrameOrder = new FrameOrder();
 
-  /** @param frameSequence above it frames to the member are numbered. */
+  /** @param frameSequence frames to the member are numbered above this. */
   constructor(member: Member, number: number, frameSequence: number) {
     this.member = member;
     this.number = number;

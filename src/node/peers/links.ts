@@ -1,11 +1,12 @@
 /**
- * Links: the other members as this node meets them, and the frames being filled for them.
+ * The links to all peers: liveness, heartbeats and outgoing frames.
  *
- * A member is *live* while our connection to it is open, it was heard since, and membership (`src/membership`) has no
- * reason to avoid it. Each side opens a connection of its own: one that was not heard yet might take a request, and have
- * no way to answer it.
- * Messages of a turn go into one frame a peer, sealed and handed to the transport at the end of the turn. Liveness is
- * about whom to ask; it never changes who owns what.
+ * A member is *live* if the outgoing connection to it is open, it has been heard since then, and membership
+ * (`src/membership`) has no reason to avoid it. Each side opens its own connection, so a peer that has not
+ * been heard might receive a request and be unable to reply.
+ *
+ * The messages of an event-loop iteration are batched into one frame per peer, which is sealed and passed to
+ * the transport when the iteration ends. Liveness only routes requests; it never changes replica sets.
  */
 
 import { assert } from '../../base/assert.ts';
@@ -29,17 +30,16 @@ import { Link, NO_NUMBER } from './link.ts';
 
 export type { Link } from './link.ts';
 
-/** A frame this full is sent before the turn ends. */
+/** A frame larger than this is sent before the iteration ends. */
 const frameBytesFull = 1024 * 1024;
-/** The same for what is to go together: with the largest row behind it, a frame still may be sent. */
+/** The same limit within `inOneFrame`. It leaves room for the largest row below the maximum frame size. */
 const frameBytesTogether = 48 * 1024 * 1024;
 
 export interface LinkEvents {
-  /** A member became live, or ceased to be. */
+  /** Called when `link.live` changes. */
   livenessChanged(link: Link): void;
 }
 
-/** What the links are made from. */
 export interface LinksOptions {
   readonly self: Member;
   readonly members: readonly Member[];
@@ -47,16 +47,16 @@ export interface LinksOptions {
   readonly random: Random;
   readonly limits: NodeLimits;
   readonly log: Log;
-  /** Told to peers while it is not zero. */
+  /** Sent to peers if it is nonzero. */
   readonly offset: TimestampOffset;
-  /** Monotonic time of the start. */
+  /** Monotonic time at startup. */
   readonly now: number;
 }
 
 export class Links implements Liveness, MembershipActions {
   #self: Member;
   #links: Map<NodeId, Link> = new Map();
-  /** By number in the membership list; the own place is empty. */
+  /** Indexed by position in the membership list. This node's entry is empty. */
   #byNumber: (Link | undefined)[] = [];
   readonly #membership: Membership;
   readonly #transport: Transport;
@@ -69,16 +69,16 @@ export class Links implements Liveness, MembershipActions {
   #dirty: Link[] = [];
   #isTogether = false;
   #pingSequence = 0;
-  /** No frame of this run to somebody who was dropped had a greater number. */
+  /** The highest frame number sent to any removed member in this run. */
   #frameSequenceDropped = 0;
   #tickedAt = 0;
-  /** As of the last tick: what goes with a PING. */
+  /** Values as of the last tick, for use in a PING. */
   #now: number;
   #wall = 0;
   #flushes: FlushMarks = new FlushMarks();
   framesSent = 0;
   messagesSent = 0;
-  /** The topology in force at this node, told in every frame; one that it goes by is told a little earlier. */
+  /** This node's topology epoch, sent in every frame. It is set shortly before the epoch is installed. */
   epoch = 0;
 
   constructor(options: LinksOptions, events: LinkEvents, wake: () => void) {
@@ -99,10 +99,9 @@ export class Links implements Liveness, MembershipActions {
   }
 
   /**
-   * The members are these from now on. Links of those who stay stay, whatever is under way; a member whose
-   * address changed is met there as soon as the transport has dialled it. Of those who go, what was written for
-   * them goes out, and then they are not live any more, for whoever waits for them. If this node is not among
-   * them it goes on as it is, and is soon alone.
+   * Sets the members. Remaining members keep their links and pending messages, and a changed address takes
+   * effect when the transport has dialled it. Removed members are sent their pending frames and then cease to
+   * be live. If this node itself is removed, it keeps running, and its peers soon disconnect.
    */
   setMembers(members: readonly Member[], now: number): void {
     this.#now = now;
@@ -110,7 +109,8 @@ export class Links implements Liveness, MembershipActions {
     const self = members.find(({ id }) => id === this.#self.id);
     this.#self = self ?? this.#self;
     const ids = members.map(({ id }) => id);
-    // The last they hear of this node is the epoch it goes by now: they stay until they know it.
+    // Ping removed members with the new epoch, since they keep serving until they know that this node has
+    // adopted it.
     for (const [id, { up, number }] of before) if (up && !ids.includes(id)) this.ping(number);
     this.#membership.setMembers(self === undefined ? [...ids, this.#self.id] : ids, now);
     this.#arrange(members);
@@ -118,7 +118,7 @@ export class Links implements Liveness, MembershipActions {
     for (const [id, link] of before) if (!this.#links.has(id)) this.#drop(link);
   }
 
-  /** A link for each of the members, those there are for those who stay, with the numbers of the list. */
+  /** Creates or reuses a link for each peer, and renumbers the links to match the membership list. */
   #arrange(members: readonly Member[]): void {
     const before = this.#links;
     const { book } = this.#membership.list;
@@ -139,51 +139,57 @@ export class Links implements Liveness, MembershipActions {
 
   #drop(link: Link): void {
     if (link.writer.length > 0) this.#send(link);
-    // Should it come back while it still knows this run, our frames must go on where they were.
+    // If it rejoins and still remembers this run, our frame numbers must not go back.
     this.#frameSequenceDropped = Math.max(this.#frameSequenceDropped, link.frameSequence);
     link.number = NO_NUMBER;
     this.#closed(link, 'it is no longer a member');
   }
 
-  /** This node has an incarnation of its own: pings and gossip begin. */
+  /** Starts pings and gossip, once this node has its incarnation number. */
   begin(incarnation: number, now: number): void {
     this.#membership.begin(incarnation, now);
     this.#now = now;
     for (const link of this.#links.values()) if (link.up) this.#membership.greet(link.number, now);
   }
 
-  /** What this node tells of itself with its gossip. */
+  /** Sets the state that this node gossips about itself. */
   setFacts(facts: Facts): void {
     this.#membership.setFacts(facts);
   }
 
-  /** Says goodbye to everybody who can be reached: this node stops, and is not to be missed. */
+  /** Announces this node's shutdown to all connected peers, so that they do not suspect a failure. */
   leave(): void {
     this.#membership.leave();
     this.announce();
     for (const link of this.#links.values()) if (link.up) link.goodbyeSequence = link.pingSequence;
   }
 
-  /** Whether all who are reached answered the goodbye: they send no more requests, and what they had sent has come. */
+  /**
+   * True once all connected peers have acknowledged the shutdown. They send no more requests, and their
+   * earlier ones have arrived.
+   */
   get isGoodbyeHeard(): boolean {
     for (const { up, goodbyeSequence } of this.#links.values())
       if (up && goodbyeSequence !== undefined) return false;
     return true;
   }
 
-  /** Pings everybody who can be reached: what this node tells of itself is not to wait for their turn. */
+  /**
+   * Pings all connected peers now, so that this node's gossiped state spreads without waiting for the ping
+   * cycle.
+   */
   announce(): void {
     for (const link of this.#links.values()) if (link.up) this.ping(link.number);
   }
 
-  /** How membership sees a member; undefined for the node itself. */
+  /** Returns membership's view of a peer. */
   view(link: Link, now: number): PeerView {
     const view = this.#membership.view(link.number, now);
     assert(view !== undefined, 'a link is to somebody else');
     return view;
   }
 
-  /** The incarnation this node speaks in now. */
+  /** This node's current incarnation number. */
   get incarnation(): number {
     return this.#membership.list.own.incarnation;
   }
@@ -210,8 +216,8 @@ export class Links implements Liveness, MembershipActions {
   }
 
   /**
-   * Where to write the next message for a member, or undefined when its pipe is down. The message is
-   * sent at the end of the turn; it may still be lost.
+   * Returns the writer for the next message to a member, or undefined if its connection is down. The message
+   * is sent at the end of the iteration and may still be lost.
    */
   writerTo(id: NodeId): ByteWriter | undefined {
     const link = this.#links.get(id);
@@ -223,12 +229,12 @@ export class Links implements Liveness, MembershipActions {
     return this.#writer(link);
   }
 
-  /** The same for a message that nobody waits for: it goes with the next one, or with the next tick. */
+  /** Like `writer`, for a message that is not urgent. It is sent with the next urgent message or tick. */
   writerLate(link: Link): ByteWriter | undefined {
     return this.#writer(link, true);
   }
 
-  /** The same for what needs no answer, or has its own watch over it. */
+  /** Like `writer`, for messages that need no reply or have their own timeout. */
   #writer(link: Link, isLate = false): ByteWriter | undefined {
     if (!link.up) return undefined;
     const writer = link.writer;
@@ -239,7 +245,7 @@ export class Links implements Liveness, MembershipActions {
       openFrame(writer, link.version);
     } else if (writer.length > (this.#isTogether ? frameBytesTogether : frameBytesFull)) {
       this.#send(link);
-      // A queue that is full breaks the pipe, and we may have been told of it just now.
+      // A full send queue resets the connection, possibly synchronously.
       if (!link.up) return undefined;
       openFrame(writer, link.version);
     }
@@ -247,16 +253,19 @@ export class Links implements Liveness, MembershipActions {
     return writer;
   }
 
-  /** The frame for a member goes at the end of this turn. */
+  /** Schedules a peer's frame for the end of this iteration. */
   #hurry(link: Link): void {
     link.isLate = false;
     this.#dirty.push(link);
     this.#wake();
   }
 
-  /** What `write` has to say to a member goes in one frame: whoever gets any of it gets all, in one turn. */
+  /**
+   * Puts all messages that `write` produces for a peer into one frame, so that the peer receives all of them
+   * in one iteration, or none.
+   */
   together(write: () => void): void {
-    // None of the frames is full now, so that there is room.
+    // Send full frames first, to make room.
     for (const link of this.#dirty) if (link.writer.length > frameBytesFull) this.#send(link);
     this.#isTogether = true;
     try {
@@ -266,7 +275,7 @@ export class Links implements Liveness, MembershipActions {
     }
   }
 
-  /** Sends the frames of this turn. */
+  /** Sends the frames of this iteration. */
   flush(): void {
     if (this.#dirty.length === 0) return;
     const dirty = this.#dirty;
@@ -283,14 +292,15 @@ export class Links implements Liveness, MembershipActions {
     const { id } = link.member;
     const frame = sealFrameInPlace(link.writer, this.bootId, ++link.frameSequence, this.epoch);
     const sent = this.#transport.send(id, frame);
-    // Frames are the largest garbage of a busy node: their memory is used again where that is safe.
+    // Frames are a busy node's largest source of garbage, so the buffer is reused when the transport no
+    // longer needs it.
     if (this.#transport.isDrained?.(id)) link.writer.clear();
     else link.writer.take();
-    // The queue is full or the pipe is gone: what was in the frame is lost, so start afresh.
+    // The queue is full or the connection is closed. The frame is lost, so reconnect.
     if (!sent) this.#transport.reset(id, 'send queue full');
   }
 
-  /** @param version of the pipe. */
+  /** @param version the connection's protocol version. */
   peerUp(id: NodeId, now: number, version: number = PROTOCOL_VERSION): void {
     const link = this.#links.get(id);
     if (link === undefined || link.up) return;
@@ -323,12 +333,12 @@ export class Links implements Liveness, MembershipActions {
     this.#setLive(link, false, reason);
   }
 
-  /** A peer was started anew: what it answers to questions from before proves nothing about this run. */
+  /** Handles a peer's restart. Replies to earlier pings prove nothing about its new run. */
   reborn(link: Link): void {
     link.pingSequence = -1;
   }
 
-  /** A frame of the peer arrived. */
+  /** Records that a frame arrived from the peer. */
   heard(link: Link, now: number): void {
     link.heardAt = now;
     link.wanted = false;
@@ -338,7 +348,7 @@ export class Links implements Liveness, MembershipActions {
     this.#setLive(link, !this.#membership.isAvoided(link.number), 'connected');
   }
 
-  // What membership asks for.
+  // Actions requested by membership.
 
   ping(peer: number): void {
     const link = this.#byNumber[peer];
@@ -356,7 +366,7 @@ export class Links implements Liveness, MembershipActions {
     this.writeFlushes(writer);
   }
 
-  /** The timestamp offset rose: tells all members. */
+  /** Sends the timestamp offset to all members after it rose. */
   announceOffset(): void {
     for (const link of this.#links.values()) this.#tellOffset(link);
   }
@@ -367,7 +377,7 @@ export class Links implements Liveness, MembershipActions {
     if (writer !== undefined) writeTimestampOffset(writer, this.#offset);
   }
 
-  /** Tells a peer of databases that were emptied further than all were. */
+  /** Writes the per-database flush marks that are later than the mark for all databases. */
   writeFlushes(writer: ByteWriter): void {
     for (const { database, stamp } of this.#flushes.above) writeFlushedUpTo(writer, 0, stamp, database);
   }
@@ -402,13 +412,14 @@ export class Links implements Liveness, MembershipActions {
   }
 
   refuted(): void {
-    // After a long pause, a cut link or a lost disk; of interest when it happens all the time.
+    // Expected after a long pause, a network partition or a lost disk. It matters only if it recurs
+    // constantly.
     this.#log.write('info', 'gossip-refuted', { incarnation: this.incarnation });
   }
 
-  // What peers say about each other.
+  // Indirect probes and heartbeats.
 
-  /** `target` undefined: nobody we know, or ourselves. */
+  /** `target` is undefined for an unknown member or this node. */
   probeAsked(link: Link, target: Link | undefined, now: number): void {
     this.#now = now;
     if (target !== undefined) this.#membership.pingRequested(link.number, target.number, now);
@@ -419,10 +430,10 @@ export class Links implements Liveness, MembershipActions {
     if (target !== undefined) this.#membership.confirmed(link.number, target.number, now);
   }
 
-  /** Answers a PING. @throws CodedError `protocol` if the gossip makes no sense. */
+  /** Answers a PING. @throws CodedError `protocol` if the gossip is malformed. */
   pinged(link: Link, sequence: number, gossip: ByteReader, now: number, wall: number): void {
     this.#now = now;
-    // The message before this one may have told that it is no member any more.
+    // The previous message may have installed an epoch that removed this peer.
     if (link.number === NO_NUMBER) return;
     this.#membership.readGossip(gossip, link.number, now);
     const writer = this.#writer(link);
@@ -443,8 +454,8 @@ export class Links implements Liveness, MembershipActions {
   }
 
   /**
-   * A peer answered a heartbeat with its wall clock; ours shows `wall`.
-   * @throws CodedError `protocol` if the gossip makes no sense.
+   * Handles a heartbeat reply with the peer's wall clock. The local clock reads `wall`.
+   * @throws CodedError `protocol` if the gossip is malformed.
    */
   pong(link: Link, sequence: number, theirs: number, gossip: ByteReader, now: number, wall: number): void {
     if (sequence === link.goodbyeSequence) link.goodbyeSequence = undefined;
@@ -462,7 +473,10 @@ export class Links implements Liveness, MembershipActions {
     return this.#majority.doubted;
   }
 
-  /** Returns `clockDoubted`, decided again if it is outdated: a step of our clock is noticed before a timestamp is made from it. */
+  /**
+   * Returns `clockDoubted`, recomputed if it is outdated, so that a local clock step is detected before a
+   * timestamp is issued.
+   */
   isClockDoubted(now: number, wall: number): boolean {
     const majority = this.#majority;
     if (majority.isOutdated(now, wall)) majority.decide(this.#links.values(), now, wall);
@@ -474,16 +488,16 @@ export class Links implements Liveness, MembershipActions {
     return this.#majority.isConfirmed(this.#links.values(), now, wall);
   }
 
-  /** A member's clock less ours as it was measured, milliseconds; null if that is too long ago. */
+  /** Returns a member's clock minus ours in milliseconds, or null if the sample is too old. */
   clockOffsetOf(id: NodeId, now: number, wall: number): number | null {
     if (id === this.#self.id) return 0;
     const link = this.#links.get(id);
     return link === undefined ? null : this.#majority.offsetOf(link, now, wall);
   }
 
-  /** Heartbeats, and doubt about those who went silent. `wall` goes along for their clocks. */
+  /** Runs heartbeats and failure detection. Pings carry `wall` for the peers' clock checks. */
   tick(now: number, wall: number, flushes: FlushMarks): void {
-    // After a pause of our own the peers' frames still wait to be read: doubt ourselves first.
+    // After a local pause, the peers' frames are still unread, so the pause does not count as their silence.
     const pauseMs = now - this.#tickedAt;
     const asleepMs = this.#tickedAt > 0 && pauseMs > this.#limits.silenceMaxMs / 2 ? pauseMs : 0;
     this.#tickedAt = now;
@@ -499,17 +513,20 @@ export class Links implements Liveness, MembershipActions {
         link.wanted = false;
         this.#membership.wanted(link.number, now);
       }
-      // Whoever said goodbye still answers what it was asked.
+      // A peer that announced its shutdown still replies to earlier requests.
       if (!link.live && link.status !== 'left') this.#renew(link, now);
     }
     this.#membership.tick(now);
   }
 
-  /** After a cut link heals TCP can stall for seconds; a fresh pipe does not. */
+  /**
+   * Reconnects to an unresponsive peer. After a network partition heals, an old TCP connection can stall for
+   * seconds.
+   */
   #renew(link: Link, now: number): void {
     const { silenceMaxMs } = this.#limits;
     const silent = now - link.heardAt > silenceMaxMs;
-    // It may be that only our direction is cut, or that it has much to do.
+    // If it is still heard, only our direction may be blocked, or it may be busy, so wait longer.
     const patienceMs = silent ? silenceMaxMs : 2 * silenceMaxMs;
     if (now - link.resetAt <= patienceMs) return;
     link.resetAt = now;

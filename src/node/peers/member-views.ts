@@ -1,4 +1,4 @@
-/** The members as this node sees them: what the configuration says of each, and what the links know. */
+/** Builds this node's view of each member from the topology and the links. */
 
 import type { MemberView } from '../api/api.ts';
 import type { Member } from '../api/options.ts';
@@ -8,7 +8,7 @@ type OwnFacts = Pick<MemberView, 'rebuildingSince' | 'epoch' | 'settledEpoch'>;
 
 /**
  * @param now monotonic milliseconds.
- * @param own what this node says of itself, see `MemberView`.
+ * @param own the state that this node gossips about itself; see `MemberView`.
  */
 export function memberViews(
   members: readonly Member[],

@@ -1,34 +1,35 @@
 /**
- * A peer's clock as this node measures it: what it shows, and how sure that is.
+ * Measures a peer's wall clock and the uncertainty of the measurement.
  *
- * The peer read its clock at some moment between the sending of the question and the arrival of the answer; so its
- * clock is known to half the time of the round trip, either way, whichever direction was the slow one (Cristian 1989).
- * A slow answer says less, and not nothing: a clock that is wrong by minutes is found out over any link that works.
+ * The peer reads its clock between the ping and the reply, so the reading is accurate to half the round-trip
+ * time, however asymmetric the delays (Cristian 1989). A slow reply is less precise, but still exposes a
+ * clock that is minutes off.
  *
- * One heartbeat at a time is timed, so that an answer slower than the interval of the heartbeats counts too. If a
- * later one is answered, its own answer is lost, as that to the first is when the other's pipe to us is not up yet.
- * The surer answer is kept for a while, then the newer; and at once one that contradicts it, for then the peer's clock
- * was set. All of it is reckoned from our monotonic clock: if our own wall clock jumps, `offsetMs` shows it at once.
+ * Only one heartbeat is timed at a time, so that replies slower than the heartbeat interval also count. A
+ * reply to a later heartbeat means that the timed reply was lost, as happens to the first one while the
+ * peer's connection is not yet open. The most precise sample is kept for a while, but a contradicting one
+ * replaces it immediately, since the peer's clock must have been set. Samples are relative to the local
+ * monotonic clock, so `offsetMs` reflects a local wall-clock step immediately.
  */
 
-/** An answer that does not come within this is not waited for, milliseconds. */
+/** Timeout for the timed heartbeat, in milliseconds. */
 const answerMaxMs = 5000;
 
-/** For so long a surer answer is kept when a less sure one comes, milliseconds. */
+/** How long a precise sample is preferred to newer, less precise ones, in milliseconds. */
 const surerForMs = 5000;
 
 export class PeerClock {
-  /** What it showed when our monotonic clock was 0, milliseconds. */
+  /** The peer's clock at local monotonic time 0, in milliseconds. */
   #baseMs = 0;
-  /** It may have shown so much more or less, milliseconds. */
+  /** The error bound of the sample, in milliseconds. */
   uncertaintyMs: number = Number.POSITIVE_INFINITY;
-  /** Monotonic time of the answer that is kept. */
+  /** Monotonic time of the current sample. */
   knownAt: number = Number.NEGATIVE_INFINITY;
   #timed = 0;
   #timedAt: number = Number.NEGATIVE_INFINITY;
   #waiting = false;
 
-  /** A heartbeat is sent. @param now monotonic, milliseconds */
+  /** Records that a heartbeat was sent. @param now monotonic milliseconds */
   asked(sequence: number, now: number): void {
     if (this.#waiting && now - this.#timedAt < answerMaxMs) return;
     this.#waiting = true;
@@ -36,14 +37,14 @@ export class PeerClock {
     this.#timedAt = now;
   }
 
-  /** The pipe broke: what was asked is not answered. */
+  /** Abandons the timed heartbeat because the connection broke. */
   broken(): void {
     this.#waiting = false;
   }
 
   /**
-   * A heartbeat was answered.
-   * @param theirs what the peer's wall clock showed meanwhile, milliseconds
+   * Records a heartbeat reply.
+   * @param peerWall the peer's wall clock, in milliseconds
    */
   answered(sequence: number, theirs: number, now: number): void {
     if (!this.#waiting || !isSameOrLater(sequence, this.#timed)) return;
@@ -59,28 +60,31 @@ export class PeerClock {
     this.knownAt = now;
   }
 
-  /** Whether it was measured. */
+  /** True once there is a sample. */
   get isKnown(): boolean {
     return this.knownAt > Number.NEGATIVE_INFINITY;
   }
 
-  /** Its clock less ours, give or take `uncertaintyMs`. @param now monotonic @param wall what ours shows */
+  /**
+   * Returns its clock minus ours, within `uncertaintyMs`. @param now monotonic time @param wall the local
+   * wall clock
+   */
   offsetMs(now: number, wall: number): number {
     return this.#baseMs + now - wall;
   }
 
-  /** Whether it differs from ours by more than `limitMs`, whatever the answer took. */
+  /** Returns true if the offset exceeds `limitMs` despite the uncertainty. */
   isSurelyOff(limitMs: number, now: number, wall: number): boolean {
     return this.isKnown && Math.abs(this.offsetMs(now, wall)) - this.uncertaintyMs > limitMs;
   }
 
-  /** Whether it agrees with ours within `limitMs`, whatever the answer took. */
+  /** Returns true if the offset is within `limitMs` despite the uncertainty. */
   isSurelyNear(limitMs: number, now: number, wall: number): boolean {
     return this.isKnown && Math.abs(this.offsetMs(now, wall)) + this.uncertaintyMs <= limitMs;
   }
 }
 
-/** Sequence numbers of 32 bits begin again from 0. */
+/** Compares 32-bit sequence numbers, which wrap around. */
 function isSameOrLater(sequence: number, timed: number): boolean {
   return (sequence - timed) >>> 0 < 0x8000_0000;
 }
