@@ -92,7 +92,7 @@ describe('dure start', () => {
       };
       registerHooks({
         load(url, context, next) {
-          if (/\\/(doors|http-server)\\.ts$/.test(url)) console.error('loads', url.split('/').at(-1));
+          if (/\\/(listeners|http-server)\\.ts$/.test(url)) console.error('loads', url.split('/').at(-1));
           return next(url, context);
         },
       });`,
@@ -102,7 +102,7 @@ describe('dure start', () => {
     running.push(started);
     await started.says(/node-ready/);
     const order = [...started.stderr.matchAll(/^(?:loads|makes|listens) .*$/gm)].map(([line]) => line);
-    assert.deepEqual(order.slice(0, 2).sort(), ['loads doors.ts', 'loads http-server.ts']);
+    assert.deepEqual(order.slice(0, 2).sort(), ['loads http-server.ts', 'loads listeners.ts']);
     assert.deepEqual(order.slice(2, 4), ['makes its HTTP door', `listens ${port + 1000}`]);
   });
 
