@@ -1,6 +1,6 @@
 /**
  * A cluster of the release is brought to TLS between its nodes, one node at a time, while it is read and written, by the steps of
- * `docs/operating/deployment.md`: first the present code, which takes both, then TLS only.
+ * `docs/operating/security.md`: first the present code, which takes both, then TLS only.
  */
 
 import assert from 'node:assert/strict';
