@@ -41,7 +41,41 @@ function lostIn(document: string, text: string): string[] {
   ];
 }
 
+/** The anchors of a document's headings, as GitHub derives them. */
+function anchorsOf(text: string): string[] {
+  return [...text.replace(/^```[\s\S]*?^```/gm, '').matchAll(/^#+ (.*)$/gm)].map(([, heading]) =>
+    heading!
+      .toLowerCase()
+      .replace(/[^\p{L}\p{N} _-]/gu, '')
+      .replaceAll(' ', '-'),
+  );
+}
+
+/** The references in `text` to a missing document or heading. Their paths are relative to `directory`. */
+function brokenReferences(directory: string, references: readonly string[], text = ''): string[] {
+  return references.filter((reference) => {
+    const [path, anchor] = reference.split('#');
+    const target = join(directory, path!);
+    if (path !== '' && !files.includes(target)) return true;
+    return anchor !== undefined && !anchorsOf(path === '' ? text : read(target)).includes(anchor);
+  });
+}
+
 describe('documents', () => {
+  test('links to headings lead somewhere', () => {
+    const broken = documents.flatMap((document) => {
+      const text = read(document);
+      const links = [...text.matchAll(/\]\(((?:[\w./-]+\.md)?#[^)\s]+)\)/g)].map(([, link]) => link!);
+      return brokenReferences(dirname(document), links, text).map((link) => `${document}: ${link}`);
+    });
+    assert.deepEqual(broken, []);
+  });
+
+  test('a missing heading is noticed', () => {
+    const links = ['README.md#limits', 'README.md#nowhere', '#here', '#gone', 'nowhere.md'];
+    assert.deepEqual(brokenReferences('.', links, '## Here'), ['README.md#nowhere', '#gone', 'nowhere.md']);
+  });
+
   test('links and names of files lead somewhere', () => {
     assert.ok(documents.length > 25, `${documents.length} documents`);
     for (const document of documents) assert.deepEqual(lostIn(document, read(document)), [], document);
@@ -52,13 +86,22 @@ describe('documents', () => {
     assert.deepEqual(lostIn('docs/x.md', text), ['../nowhere.md', 'src/base/nothing.ts']);
   });
 
-  test('comments name documents that exist', () => {
-    const sources = files.filter((file) => file.endsWith('.ts'));
-    for (const source of sources) {
-      for (const [, name] of read(source).matchAll(/\b(docs\/design\/[\w-]+\.md)/g)) {
-        assert.ok(existsSync(join(root, name!)), `${source}: ${name}`);
-      }
-    }
+  test('comments and messages name documents and source files that exist', () => {
+    const sources = files.filter((file) =>
+      /^(?:src|client|embed|page|sim|deploy|examples|bench)\/.*\.(?:ts|mjs|yaml|json|txt|service)$/.test(
+        file,
+      ),
+    );
+    const broken = sources.flatMap((source) => {
+      const named = read(source).matchAll(
+        /(?<![\w./-])(?:docs\/[\w/-]+\.md(?:#[\w-]+)?|(?:src|sim|test)\/[\w./-]+\.ts\b)/g,
+      );
+      return brokenReferences(
+        '.',
+        [...named].map(([name]) => name),
+      ).map((name) => `${source}: ${name}`);
+    });
+    assert.deepEqual(broken, []);
   });
 
   test('every script is told of, and every script told of is there', () => {
