@@ -1,6 +1,6 @@
 /**
- * The log port: structured events. `event` is a constant kebab-case name that people can search and
- * count; what varies goes into `fields`. `alarm` is for what an operator must act on.
+ * The log port: structured events. `event` is a constant kebab-case name that can be searched and counted;
+ * variable data goes into `fields`. The `alarm` level means that an operator must act.
  */
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'alarm';
@@ -11,5 +11,5 @@ export interface Log {
   write(level: LogLevel, event: string, fields?: LogFields): void;
 }
 
-/** A log that forgets: for tests that do not look at it. */
+/** Discards all events. For tests. */
 export const LOG_SILENT: Log = { write: () => {} };

@@ -1,14 +1,14 @@
 /**
- * Scripts: programs in Lua that clients send.
+ * The scripting port: runs Lua scripts sent by clients.
  *
- * The same script with the same arguments, on the same answers to its commands, does the same each time, unless it
- * reads `os.clock`: the seed of `math.random` is among the arguments. `Reply` is what commands answer (`RespValue`).
+ * A script is deterministic given its arguments, the replies to its commands and the seed of `math.random`,
+ * unless it reads `os.clock`. `Reply` is the type of a command's reply (`RespValue`).
  */
 
 import type { ByteString } from '../base/bytes.ts';
 
 export interface Script {
-  /** SHA-1 of the source, 40 hex digits in small letters. */
+  /** SHA-1 of the source, as 40 lowercase hex digits. */
   readonly sha: string;
   readonly source: Uint8Array;
 }
@@ -18,11 +18,14 @@ export interface LibraryFunction {
   /** Letters, digits and `_`. */
   readonly name: string;
   readonly description: ByteString | undefined;
-  /** Of `SCRIPT_FLAGS`, in their order. */
+  /** A subset of `SCRIPT_FLAGS`, in that order. */
   readonly flags: readonly string[];
 }
 
-/** What a script or function may say of itself. Of these `no-writes` is obeyed; the others ask for what is so anyway. */
+/**
+ * The flags that a script or function may declare. `no-writes` is enforced; the others request behavior that
+ * always applies.
+ */
 export const SCRIPT_FLAGS: readonly string[] = [
   'no-writes',
   'allow-oom',
@@ -31,41 +34,45 @@ export const SCRIPT_FLAGS: readonly string[] = [
   'allow-cross-slot-keys',
 ];
 
-/** What scripts may take. */
+/** Resource limits for scripts. */
 export interface ScriptLimits {
-  /** A script that runs longer is ended, milliseconds. */
+  /** Milliseconds after which a script is aborted. */
   readonly timeMs: number;
-  /** All that scripts keep in memory, bytes: at least 16 MiB. */
+  /** Total memory for all scripts, in bytes; at least 16 MiB. */
   readonly memoryBytes: number;
 }
 
 export const SCRIPT_LIMITS_DEFAULT: ScriptLimits = { timeMs: 50, memoryBytes: 64 * 1024 * 1024 };
 
-/** What a script works on. What a function of it throws ends the script, and comes out of `run`. */
+/**
+ * The environment of a running script. An exception from one of its methods aborts the script and propagates
+ * out of `run`.
+ */
 export interface ScriptHost<Reply> {
-  /** Carries out a command, with its name as the first argument. */
+  /** Executes a command; the first argument is its name. */
   call(args: readonly Uint8Array[]): Reply;
-  /** Whether the user of the script may run a command; undefined if there is no such command. */
+  /** Returns whether the script's user may run the command, or undefined if the command is unknown. */
   permits(args: readonly Uint8Array[]): boolean | undefined;
 }
 
 export interface ScriptEngine<Reply> {
   /** SHA-1 as 40 hex digits. */
   sha1(bytes: Uint8Array): string;
-  /** Why a script cannot be compiled, as an error reply; undefined if it can. */
+  /** Returns the compile error as an error reply, or undefined if the script compiles. */
   problemOf(source: Uint8Array): Reply | undefined;
   /**
-   * Loads a library, and gives the functions that it registers, or an error reply.
+   * Loads a library and returns the functions that it registers, or an error reply.
    * @throws CodedError as `run`
    */
   functionsOf(
     library: Script,
   ): { readonly functions: readonly LibraryFunction[] } | { readonly problem: Reply };
   /**
-   * Runs a script and gives its reply; an error that the script did not catch is a reply too.
-   * @param seed of `math.random`, 32 bits
-   * @param name of a function, where the script is a library. What that keeps in variables of its own may be gone at the next call
-   * @throws CodedError `invalid` for a script that took more time or memory than it may
+   * Runs a script and returns its reply. An uncaught script error is returned as an error reply.
+   * @param seed 32-bit seed for `math.random`
+   * @param name the function to call, if the script is a library. The library's variables may be reset
+   *   between calls
+   * @throws CodedError `invalid` if the script exceeds its time or memory limit
    */
   run(
     script: Script,

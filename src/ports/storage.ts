@@ -1,28 +1,27 @@
 /**
- * The storage port: an ordered map of byte strings to bytes, with atomic batches.
+ * The storage port: an ordered map from byte strings to bytes, with atomic write batches.
  *
- * Reads of one key are answered at once (`get`); batches are acknowledged later, when they are safe (`write`); ranges
- * are listed in pages (`range`). Every engine, real or simulated, passes one conformance suite
- * (`test/conformance/storage.ts`).
+ * Point reads (`get`) are synchronous, batches (`write`) are acknowledged once durable, and ranges (`range`)
+ * are read in pages. Every engine, real or simulated, passes `test/conformance/storage.ts`.
  *
- * Completions (`done`) come on a later turn or, for an engine that has nothing to wait for, before
- * `write` returns; a caller must bear both.
+ * Callbacks (`done`) run in a later event-loop iteration or, if the engine has nothing to wait for, before
+ * the call returns; callers must handle both.
  */
 
 import type { ByteString } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
 
 /**
- * How safe a batch is when `done` is called.
- * - `always`: on stable storage (fsync, shared by everything in the batch). Survives power loss.
- * - `interval`: handed to the operating system; fsync follows within the engine's interval. Survives
- *   `kill -9`, not a power loss within the interval.
+ * How durable a batch is when `done` is called.
+ * - `always`: fsynced, with one fsync for the whole batch. Survives a power loss.
+ * - `interval`: written to the operating system, and fsynced within the engine's interval. Survives
+ *   `kill -9`, but not a power loss within the interval.
  */
 export type Durability = 'always' | 'interval';
 
 /**
- * One change: `value` undefined deletes the key. The bytes must not change before `done` is called; the
- * engine keeps no hold on them after it.
+ * A put, or a delete if `value` is undefined. The bytes must not change before `done` is called; the engine
+ * does not reference them afterwards.
  */
 export interface StorageWrite {
   readonly key: ByteString;
@@ -35,35 +34,39 @@ export interface StorageEntry {
 }
 
 export interface RangeQuery {
-  /** First key, included. */
+  /** Start key, inclusive. */
   readonly from: ByteString;
-  /** End, excluded. */
+  /** End key, exclusive. */
   readonly to: ByteString;
   /** At most this many entries (1 to 10,000). */
   readonly limit: number;
-  /** The first `VALUE_HEAD_BYTES` of each value are enough: an engine may leave out the rest. */
+  /** Only the first `VALUE_HEAD_BYTES` of each value are needed; the engine may omit the rest. */
   readonly headsOnly?: boolean;
 }
 
 export const VALUE_HEAD_BYTES = 32;
 
-/** What an engine with files of its own tells besides. Bytes and counts since start, but for `bytesLive` and `bytesDead`. */
+/**
+ * Additional statistics of a file-based engine. Cumulative since startup, except `bytesLive` and `bytesDead`.
+ */
 export interface FileFigures {
-  /** Keys and values that are there, unpacked, and logs that are not flushed: what `bytesDisk` is held against. */
+  /** Uncompressed live keys and values, plus unflushed WAL files: the baseline for space amplification. */
   readonly bytesLive: number;
-  /** Bytes on disk of what was replaced or deleted: merging and cleaning free them. */
+  /** Disk bytes of overwritten or deleted data, which compaction and value-log garbage collection reclaim. */
   readonly bytesDead: number;
-  /** Rows asked for one by one, and those for which a file had to be read. */
+  /** Point reads, and how many of them had to read a file. */
   readonly gets: number;
   readonly getsFromFiles: number;
-  /** Keys and values that were handed in, and all bytes that were written to files for them. */
+  /**
+   * Key and value bytes ingested, and total bytes written to files. Their ratio is the write amplification.
+   */
   readonly bytesTaken: number;
   readonly bytesWritten: number;
-  /** How often writes had to wait for work on the files. */
+  /** The number of write stalls. */
   readonly stalls: number;
 }
 
-/** Figures an engine tells about itself, for INFO and metrics. Bytes and counts since start. */
+/** Engine statistics for INFO and metrics. Counters are cumulative since startup. */
 export interface StorageFigures {
   /** Bytes of keys and values held in memory by the engine. */
   readonly bytesMemory: number;
@@ -71,86 +74,86 @@ export interface StorageFigures {
   readonly bytesDisk: number;
   /** Rows evicted to stay below `memoryBytesMax`. */
   readonly evictions: number;
-  /** Batches committed, and fsyncs among them. */
+  /** Batches committed, and fsyncs issued. */
   readonly commits: number;
   readonly syncs: number;
-  /** Whether writes are refused for want of space now; left out by an engine that cannot be full. */
+  /** True while writes are rejected for lack of space. Omitted by engines that cannot fill up. */
   readonly full?: boolean;
   readonly files?: FileFigures;
 }
 
-/** How many rows of a stretch count as keys. */
+/** The number of rows in a range that count as keys. */
 export interface RowCount {
   readonly rows: number;
-  /** False while rows are written that were not looked at yet: then it is an estimate. */
+  /** False while recent writes have not been counted yet; `rows` is then an estimate. */
   readonly isExact: boolean;
 }
 
 export interface Storage {
   /** Name of the engine, for INFO: `memory`, `disk`, … */
   readonly engine: string;
-  /** Whether data outlives the process. */
+  /** True if data survives a process restart. */
   readonly durable: boolean;
-  /** Whether it drops rows by itself to stay below a bound: a cache. Left out by one that never does. */
+  /** True if the engine evicts rows to stay below a memory limit, as a cache does. */
   readonly evicts?: boolean;
   /**
-   * Why the engine cannot say that it still holds all it acknowledged, in words; left out when it can.
-   * It says so at each opening until `lossNoted`.
+   * Set, to a description, if the engine may have lost acknowledged data. Reported on every open until
+   * `lossNoted` is called.
    */
   readonly loss?: string | undefined;
-  /** The loss is written down elsewhere, durably: the next opening need not tell of it. */
+  /** Confirms that the loss is durably recorded elsewhere, so the next open need not report it. */
   lossNoted?(): void;
   /**
-   * Set by the node; called when the engine opened its files anew while it ran: a disk that was full has room again,
-   * and batches that were refused may be there after all; or damaged files were mended, and `loss` says what is gone.
+   * Set by the node. Called when the engine reopens its files at runtime: either a full disk has space again,
+   * and rejected batches may have been stored after all, or damaged files were repaired, and `loss` describes
+   * what is gone.
    */
   onReopened?: (() => void) | undefined;
-  /** Set by the node; called by an engine that `evicts` for each row it drops by itself. It must not call the engine. */
+  /** Set by the node. Called for each evicted row; must not call back into the engine. */
   onEvicted?: ((key: ByteString) => void) | undefined;
   /**
-   * The value of `key`, or undefined. Sees every batch whose `done` was called; may or may not see
-   * one that is still under way. The bytes belong to the caller only for reading.
-   * @param isBrief they are looked at before the next write only: an engine may write over them then
-   * @throws CodedError `corrupt` or `storage-failed` when the engine cannot tell whether the answer is right.
+   * Returns the value of `key`, or undefined. Sees every acknowledged batch, and may see one in flight. The
+   * returned bytes are read-only.
+   * @param isBrief the caller uses the bytes only until the next write, so the engine may then overwrite them
+   * @throws CodedError `corrupt` or `storage-failed` if the engine cannot guarantee a correct result
    */
   get(key: ByteString, isBrief?: boolean): Uint8Array | undefined;
   /**
-   * As `get`, where the first `VALUE_HEAD_BYTES` of the value are enough, and are looked at before the engine is called again. Only of
-   * engines for which that is less work.
+   * Like `get`, but may return only the first `VALUE_HEAD_BYTES`, valid until the next call to the engine.
+   * Implemented only where it is cheaper than `get`.
    */
   head?(key: ByteString): Uint8Array | undefined;
-  /** Applies all of `batch` or nothing. Batches are applied in the order they are handed in. */
+  /** Applies `batch` atomically. Batches are applied in submission order. */
   write(batch: readonly StorageWrite[], durability: Durability, done: (error?: CodedError) => void): void;
   /**
-   * Stores one value before it returns, as `write` would; false if it does not take it, and `write` says why. Left out
-   * by an engine that has to wait for something before a value is safe.
+   * Stores one value synchronously. Returns false if it is rejected; `write` then reports the reason. Omitted
+   * by engines that must wait for durability.
    */
   put?(key: ByteString, value: Uint8Array): boolean;
   /**
-   * Entries of a range of keys, in byte order. Sees every batch handed in before the call. All that are there up to
-   * the limit, or an error: entries that cannot be read are never left out.
+   * Reads a key range in byte order. Sees every batch submitted before the call. Returns all entries up to
+   * the limit, or an error: unreadable entries are never skipped silently.
    */
   range(
     query: RangeQuery,
     done: (error: CodedError | undefined, entries: readonly StorageEntry[]) => void,
   ): void;
   /**
-   * How many keys there are, told without a walk over them. Left out by an engine that keeps no count.
-   * @param ranges of what their first two bytes may be: pairs of start and end, in order
+   * Returns the number of keys without a scan. Omitted by engines that keep no counts.
+   * @param ranges sorted (start, end) pairs over the first two bytes of the key
    */
   countRows?(ranges: readonly number[]): RowCount;
   figures(): StorageFigures;
-  /** Waits for what is under way, makes it durable, and closes. Nothing may be called after it. */
+  /** Waits for operations in flight, makes them durable, and closes the engine. No calls may follow. */
   close(done: (error?: CodedError) => void): void;
 }
 
-/**
- * Optional interface of an engine that may drop rows to bound its memory (a cache): it then tells how a
- * row was used, for `OBJECT FREQ` and `OBJECT IDLETIME`.
- */
+/** Optional interface of an evicting engine: access statistics for `OBJECT FREQ` and `OBJECT IDLETIME`. */
 export interface StorageUsage {
-  /** Seconds since the row was last read or written, or undefined when it is not there. */
+  /** Returns the seconds since the row was last read or written, or undefined if it does not exist. */
   idleSeconds(key: ByteString): number | undefined;
-  /** Logarithmic access counter as in Redis (0 to 255), or undefined when it is not there. */
+  /**
+   * Returns the logarithmic access counter as in Redis (0 to 255), or undefined if the row does not exist.
+   */
   frequency(key: ByteString): number | undefined;
 }

@@ -1,14 +1,14 @@
 /**
- * The transport port: frames to and from the other nodes.
+ * The transport port: exchanges frames with other nodes.
  *
- * There is one connection for each direction between two nodes. The adapter dials, does the handshake
- * (`src/wire/handshake.ts`), redials after a loss, and tells the node through `TransportHandler`. Frames arrive whole
- * and in order, or the connection is reported down. Once a peer that was started anew is connected, nothing arrives that
- * it sent before. A frame handed to `send` may be lost without notice when the connection breaks: the protocol above
- * expects that.
+ * Two nodes have one connection in each direction. The adapter dials, performs the handshake
+ * (`src/wire/handshake.ts`), reconnects after a failure, and notifies the node through `TransportHandler`.
+ * Frames arrive complete and in order, or the connection is reported down. Once a restarted peer has
+ * connected, no frame from its previous process arrives. A frame passed to `send` may be lost silently when
+ * the connection breaks; the protocol tolerates that.
  */
 
-/** A node's name in the cluster: 1 to 64 chars of `[A-Za-z0-9._-]`, the same for ever. */
+/** A node's permanent name in the cluster: 1 to 64 characters of `[A-Za-z0-9._-]`. */
 export type NodeId = string;
 
 /** Where a member listens for its peers. */
@@ -18,43 +18,41 @@ export interface PeerAddress {
   readonly peerPort: number;
 }
 
-/** So long a transport still writes and reads what is under way with somebody who is no member any more. */
+/** Milliseconds for which a transport keeps draining its connections with a removed member. */
 export const GONE_MS = 2000;
 
 export interface Transport {
-  /** Names this run of the process to its peers, in handshakes and frames: a u32 drawn at random when it starts. */
+  /** Identifies this process incarnation in handshakes and frames: a u32 chosen at random on startup. */
   readonly bootId: number;
   /**
-   * Hands over one whole frame, owned by the transport until `isDrained` says otherwise.
-   * @returns false when there is no connection to `peer` or its queue is full: nothing was sent.
+   * Queues one complete frame. The transport owns the buffer until `isDrained` returns true.
+   * @returns false, having sent nothing, if there is no connection to `peer` or its queue is full
    */
   send(peer: NodeId, frame: Uint8Array): boolean;
   /**
-   * Whether nothing handed over for `peer` is still held here, so that its memory may be used again. A
-   * transport that cannot know leaves this out: then frames are never used again.
+   * Returns true if the transport holds no frame for `peer`, so their buffers may be reused. If a transport
+   * omits this method, buffers are never reused.
    */
   isDrained?(peer: NodeId): boolean;
-  /** Drops the connection to `peer` and dials anew: for a peer that went silent. */
+  /** Drops the connection to an unresponsive peer and reconnects. */
   reset(peer: NodeId, reason: string): void;
   /**
-   * The members from now on, this node among them or not, by the topology of this epoch (1, the founding one, if left
-   * out; later ones are spoken of only in versions that know of them). New ones are dialled at once, and one whose
-   * address changed is dialled there (`peerDown`, then `peerUp`). Connections to and from all others are closed
-   * without a word to the handler: what was handed over for them before is still sent, as far as that takes no longer
-   * than `GONE_MS`, and what they still send in that time still arrives.
+   * Sets the members, which may or may not include this node, as of a topology epoch. The default is 1, the
+   * bootstrap epoch; later epochs use only protocol versions that support them.
+   *
+   * New members are dialled at once, and a member whose address changed is redialled (`peerDown`, then
+   * `peerUp`). Connections with all other nodes are closed without notifying the handler, after draining in
+   * both directions for up to `GONE_MS`.
    */
   setPeers(peers: readonly PeerAddress[], epoch?: number): void;
 }
 
-/** What a node hears from its transport. Implemented by the node. */
+/** Transport events. Implemented by the node. */
 export interface TransportHandler {
-  /**
-   * The connection to `peer` is open: frames can be sent, of this protocol version and no later one. Left out it is
-   * the present version.
-   */
+  /** The connection to `peer` is open for frames up to this protocol version (default: the current one). */
   peerUp(peer: NodeId, version?: number): void;
-  /** The connection to `peer` is gone: what was sent and not answered may be lost. */
+  /** The connection to `peer` is closed; unacknowledged frames may be lost. */
   peerDown(peer: NodeId, reason: string): void;
-  /** A frame from `peer`, header and checksum included; it may be damaged: the node checks. */
+  /** Delivers a frame from `peer`, including header and checksum. The node verifies the checksum. */
   frame(peer: NodeId, frame: Uint8Array): void;
 }

@@ -1,16 +1,16 @@
 /**
- * The turn port. A turn of the event loop is a batch: everything that arrived together is handled,
- * then the node commits once, and writes once to each peer. A node that has something to flush calls
- * `wake`; whoever drives the node then calls its `endTurn` when the inputs at hand are used up.
+ * The event-loop port. Each iteration is a batch: the node handles all input that arrived together, then
+ * commits once and writes once to each peer. A node with pending output calls `wake`, and its driver calls
+ * `endTurn` when the available input is exhausted.
  */
 
 export interface Turn {
-  /** Asks for `endTurn` soon. May be called any number of times within a turn; it is cheap. */
+  /** Schedules `endTurn`. Cheap, and idempotent within an iteration. */
   wake(): void;
 
   /**
-   * How late the latest tick came, milliseconds: as long as that a request waits behind other work of this process, or
-   * for a core. Absent: never late.
+   * Event-loop lag: how late the last tick ran, in milliseconds. A request waits about this long for other
+   * work or for a core. Absent means no lag.
    */
   readonly lateMs?: number;
 }

@@ -1,10 +1,10 @@
-/** Several rows or notes that one waiter waits for. */
+/** A countdown latch over several storage writes. */
 
 import { assert } from '../base/assert.ts';
 import type { CodedError } from '../base/errors.ts';
 import type { StoredWaiter } from './write-batch.ts';
 
-/** Tells one waiter when several rows are durable, or of the first that is not. */
+/** Notifies one waiter when all `count` writes are durable, or as soon as one fails. */
 export class AllStored implements StoredWaiter {
   #left: number;
   readonly #waiter: StoredWaiter;

@@ -1,35 +1,36 @@
 /**
- * The latest records of calm slots: those that keep no rows any more, and of which nothing waits to become durable. Nearly all slots are
- * calm at any time. What is kept of one is written over in place: new objects would outlive the young generation, and be copied and marked
- * by the garbage collector for each write.
+ * The latest consensus record of each quiescent slot: one whose record is durable and truncated. Nearly all
+ * slots are quiescent at any time. Entries are updated in place, because a new object per write would outlive
+ * the young generation and burden the garbage collector.
  *
- * The note of such a record may be *stale*: it still holds the rows. That is safe, as if the word that they need not be kept had not come
- * yet, and the next record of the slot may take its place anyway. So it is written anew only when the slot stays calm.
+ * The stored copy of such a record may be *stale*, meaning that it still contains the rows. That is safe,
+ * being equivalent to a truncation message that has not arrived yet, and the slot's next record overwrites it
+ * anyway. It is therefore rewritten only if the slot stays quiescent.
  */
 
 import type { Ballot } from '../paxos/ballot.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 
-/** Which record it is: those of a ballot are numbered from 1. */
+/** Identifies a record. Numbers start at 1 in each ballot. */
 export interface RecordId {
   readonly ballot: Ballot;
   readonly number: number;
 }
 
-/** Changes with the next record of its slot: whoever keeps it, copies it. */
+/** Mutated by the slot's next record; copy it to retain it. */
 export interface CalmRecord {
   ballot: Ballot;
   number: number;
   ancestors: readonly RecordId[];
-  /** Forgotten at a restart. */
+  /** Not persisted. */
   isDecided: boolean;
 }
 
 export class CalmRecords {
   readonly #records: (CalmRecord | undefined)[] = new Array(SLOT_COUNT);
-  /** Time of the oldest row in the note of each slot; 0 unless it is stale. */
+  /** Per slot, the time of the oldest row in the stale stored record; 0 if it is not stale. */
   readonly #staleTimes: Float64Array = new Float64Array(SLOT_COUNT);
-  /** Since when it is, monotonic milliseconds; Infinity while it is written anew. */
+  /** When the stored record became stale, in monotonic milliseconds; Infinity while it is being rewritten. */
   readonly #staleSince: Float64Array = new Float64Array(SLOT_COUNT);
   #staleCount = 0;
 
@@ -60,25 +61,28 @@ export class CalmRecords {
     this.noted(slot);
   }
 
-  /** The note of a slot holds rows that need not be kept, the oldest of them of this time. */
+  /** Marks the slot's stored record as stale. `time` is that of its oldest row. */
   stale(slot: number, time: number, now: number): void {
     if (this.#staleTimes[slot] === 0) this.#staleCount++;
     this.#staleTimes[slot] = Math.max(time, 1);
     this.#staleSince[slot] = now;
   }
 
-  /** Another note of the slot is durable. */
+  /** Clears the stale mark, because the slot's stored record has been durably replaced. */
   noted(slot: number): void {
     if (this.#staleTimes[slot] !== 0) this.#staleCount--;
     this.#staleTimes[slot] = 0;
   }
 
-  /** Time of the oldest row in the stale note of a slot; Infinity for none. */
+  /** Returns the time of the oldest row in the slot's stale stored record, or Infinity. */
   staleTime(slot: number): number {
     return this.#staleTimes[slot] || Number.POSITIVE_INFINITY;
   }
 
-  /** Hands out the slots whose notes were stale before a time, each once: then it is `noted`, or `stale` again. */
+  /**
+   * Returns the slots that became stale before `before`, each only once. The caller must follow up with
+   * `clearStale` or `markStale`.
+   */
   takeStale(before: number): readonly number[] {
     const slots: number[] = [];
     for (let slot = 0, left = this.#staleCount; left > 0; slot++) {

@@ -1,9 +1,9 @@
 /**
- * Flush marks: up to which stamp a database was emptied. Every row not above the mark of its database is dead, wherever it
- * comes from and however late.
+ * Flush marks: the timestamp up to which each database has been emptied. A row at or below its database's
+ * mark is dead, regardless of where it comes from or how late it arrives.
  *
- * FLUSHALL raises the marks of all databases, FLUSHDB that of one. The least of them is stored and sent
- * as the mark of all databases; the others follow where they are above it.
+ * FLUSHALL raises the marks of all databases, FLUSHDB that of one. The lowest mark is stored and sent as the
+ * common mark, followed by any that exceed it.
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
@@ -16,7 +16,7 @@ import { compareStamps, STAMP_NONE, type Stamp } from '../rows/row.ts';
 import { storedNote } from './stored-bytes.ts';
 
 const stampBytes = 20;
-/** The least of the marks, and all of them by their databases where some are above it. */
+/** Storage keys of the lowest mark, and of the per-database marks (written only if they differ). */
 const leastKey: ByteString = `${META_PREFIX}floor`;
 const allKey: ByteString = `${META_PREFIX}flushes`;
 
@@ -35,7 +35,7 @@ export function writeFlushMarks(writer: ByteWriter, marks: readonly FlushMark[])
   }
 }
 
-/** @throws CodedError `protocol` for a database that there is not */
+/** @throws CodedError `protocol` if a database number is out of range */
 export function readFlushMarks(reader: ByteReader): readonly FlushMark[] {
   const count = reader.u8();
   if (count === 0) return NO_FLUSHES;
@@ -49,7 +49,7 @@ export function readFlushMarks(reader: ByteReader): readonly FlushMark[] {
   return marks;
 }
 
-/** Whether a mark is above that of its database among others. */
+/** Returns true if the mark is above the same database's mark in `others`, or `others` has none. */
 export function isLaterFlush({ database, stamp }: FlushMark, others: readonly FlushMark[]): boolean {
   for (const other of others) if (other.database === database) return compareStamps(stamp, other.stamp) > 0;
   return true;
@@ -57,38 +57,40 @@ export function isLaterFlush({ database, stamp }: FlushMark, others: readonly Fl
 
 export class FlushMarks {
   readonly #stamps: Stamp[] = new Array(DATABASE_COUNT).fill(STAMP_NONE);
-  /** What all databases were emptied up to. */
+  /** The lowest mark: all databases are flushed up to here. */
   least: Stamp = STAMP_NONE;
-  /** Marks above `least`; mostly there are none. */
+  /** The marks above `least`; usually none. */
   above: readonly FlushMark[] = [];
-  /** How often a mark was raised: 0 as long as nothing was ever flushed. */
+  /** The number of times a mark was raised; 0 if nothing was ever flushed. */
   changes = 0;
-  /** See `ofSlot`: of the slots of databases other than 0, and of all others. */
+  /** Precomputed results of `ofSlot`: for the slots of databases other than 0, and for all other slots. */
   readonly #ofSlots: Map<number, readonly FlushMark[]> = new Map();
   #ofOthers: readonly FlushMark[] = NO_FLUSHES;
 
-  /** The marks of the databases that have keys in a slot, as far as they were ever flushed. */
+  /** Returns the marks of the flushed databases that can have keys in the slot. */
   ofSlot(slot: number): readonly FlushMark[] {
     return this.changes === 0 ? NO_FLUSHES : (this.#ofSlots.get(slot) ?? this.#ofOthers);
   }
 
-  /** Whether a later flush of keys of a slot is known here than those. */
+  /** Returns true if this node knows a later flush affecting the slot than `marks` contains. */
   isAbove(slot: number, marks: readonly FlushMark[]): boolean {
     const own = this.ofSlot(slot);
     return own !== marks && own.some((mark) => isLaterFlush(mark, marks));
   }
 
-  /** The mark that a row goes by. */
+  /** Returns the mark of the row's database. */
   of(rowKey: RowKey): Stamp {
     return this.#stamps[databaseOf(rowKey, 2)]!;
   }
 
-  /** Whether a flush of a database, or (undefined) of all, would change what is known here. */
+  /**
+   * Returns true if `timestamp` would raise the mark of the database, or of any database if none is given.
+   */
   isNews(stamp: Stamp, database?: number): boolean {
     return compareStamps(stamp, database === undefined ? this.least : this.#stamps[database]!) > 0;
   }
 
-  /** Raises the mark of a database, or of all. False if it was as high already. */
+  /** Raises the mark of one database, or of all. Returns false if nothing changed. */
   raise(stamp: Stamp, database?: number): boolean {
     if (!this.isNews(stamp, database)) return false;
     const own = new Uint8Array(stamp);
@@ -115,7 +117,7 @@ export class FlushMarks {
     }
   }
 
-  /** Reads them back. @returns the keys of notes that are damaged: what they said counts as never made */
+  /** Loads the marks from storage. Returns the keys of damaged records, whose marks are ignored. */
   load(storage: Storage): ByteString[] {
     const least = storedNote(storage, leastKey);
     const all = storedNote(storage, allKey);
@@ -131,7 +133,7 @@ export class FlushMarks {
     return damaged;
   }
 
-  /** What is to be stored of them. */
+  /** Returns the writes that persist the marks. */
   notes(): readonly StorageWrite[] {
     const notes: StorageWrite[] = [{ key: leastKey, value: sealed(this.least) }];
     if (this.above.length === 0) return notes;

@@ -1,15 +1,14 @@
 /**
- * Horizons: how far back a partition's past is settled.
+ * The tombstone fence and tombstone horizon of each partition, which make tombstone collection safe.
  *
- * Each partition has two times. Behind the *fence* no row is taken any more from a message that may be an hour late:
- * only a replica that holds the row can still hand it over. Behind the *horizon* all replicas have proved equal: what
- * was deleted before it is deleted everywhere, so its tombstone has nobody left to tell and counts as gone. The fence
- * is raised first, so that nothing new appears behind it while the replicas compare
- * (`src/node/tombstones/horizon-round.ts`).
+ * Behind the *fence*, a row is no longer accepted from a message that may have been delayed, only from a
+ * replica that currently holds it. Behind the *horizon*, all replicas have been proved equal: every earlier
+ * delete has reached all of them, so its tombstone can be dropped. The fence is raised first, so that nothing
+ * new appears behind it while the replicas are compared (`src/node/tombstones/horizon-round.ts`).
  *
- * Times are those of row stamps, milliseconds. Both only rise, and are kept in a note a
- * partition; a node that lost its disk lost them too, and learns the horizon from its peers. One that lost
- * rows forgets its horizons (`forget`): peers would take the rows it lacks for deleted ones.
+ * Both are timestamp times in milliseconds, only increase, and are stored in one metadata record per
+ * partition. A node that lost its disk learns the horizon from its peers. A node that lost rows resets its
+ * horizons (`reset`), or peers would treat the missing rows as deleted.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -24,26 +23,31 @@ import { rowDeathTime, rowExpireAt, rowTime } from '../rows/row.ts';
 import { isSiblingsRow, withoutSettled } from '../rows/siblings.ts';
 import { storedNote } from './stored-bytes.ts';
 
-/** `take`; `dead`: it is gone already, there is nothing to keep; `straggler`: it came too late. */
+/**
+ * `take`: store the row; `dead`: it is past the horizon, so discard it; `straggler`: reject it as too late.
+ */
 export type HorizonVerdict = 'take' | 'dead' | 'straggler';
 
 const noteBytes = 12;
 
-/** More than twice the greatest clock offset that is believed, milliseconds. */
+/** More than twice the maximum tolerated clock offset, in milliseconds. */
 const settleMs = 2000;
 
 export class Horizons {
   readonly #fences: Float64Array;
   readonly #horizons: Float64Array;
-  /** A horizon, and the timestamp at which it was proved here; the greatest that is safely in the past of another. */
+  /**
+   * A horizon and the time at which it was proved here; and the greatest horizon whose proof is safely behind
+   * a later horizon (see `mayCollect`).
+   */
   readonly #proved: Float64Array;
   readonly #provedAt: Float64Array;
   readonly #forgettable: Float64Array;
   readonly #shift: number;
-  /** Rows that came or went behind the fence of a partition since the start, modulo 2^32. */
+  /** Per partition, rows added or dropped behind the fence since startup, modulo 2^32. */
   readonly #changesBehind: Uint32Array;
 
-  /** Rows that reads handed on and were taken behind the fence of a partition since the start, modulo 2^32. */
+  /** Per partition, read-repair writes accepted behind the fence since startup, modulo 2^32. */
   readonly #handed: Uint32Array;
 
   readonly #offset: TimestampOffset;
@@ -63,7 +67,7 @@ export class Horizons {
     this.#shift = Math.log2(SLOT_COUNT / partitionCount);
   }
 
-  /** Reads the notes back. @returns the keys of those that are damaged, which then say nothing */
+  /** Loads the fences and horizons. Returns the keys of damaged records, which are ignored. */
   load(storage: Storage): ByteString[] {
     const damaged: ByteString[] = [];
     for (let partition = 0; partition < this.#fences.length; partition++) {
@@ -93,8 +97,9 @@ export class Horizons {
   }
 
   /**
-   * This node lost rows: it cannot say of anything that all replicas agree on it. Fences stay.
-   * @returns the partitions whose notes are to be stored
+   * Resets all horizons after this node lost rows, since it may now differ from the other replicas. Fences
+   * stay.
+   * @returns the partitions whose metadata records must be rewritten
    */
   forget(): number[] {
     const forgotten: number[] = [];
@@ -108,18 +113,18 @@ export class Horizons {
     return forgotten;
   }
 
-  /** The same for one partition, of which rows are given up here that others hold. */
+  /** Resets the horizon of one partition, when this node drops rows that other replicas keep. */
   forgetOf(partition: number): void {
     for (const times of [this.#horizons, this.#proved, this.#provedAt, this.#forgettable])
       times[partition] = 0;
   }
 
-  /** Rises with each row that comes or goes behind the fence of a partition, modulo 2^32. */
+  /** Returns the number of rows added or dropped behind the partition's fence, modulo 2^32. */
   changesBehindFence(partition: number): number {
     return this.#changesBehind[partition]!;
   }
 
-  /** Rises with each row that a read handed on and that was taken behind the fence, modulo 2^32. */
+  /** Returns the number of read-repair writes accepted behind the partition's fence, modulo 2^32. */
   handedBehindFence(partition: number): number {
     return this.#handed[partition]!;
   }
@@ -129,20 +134,20 @@ export class Horizons {
   }
 
   /**
-   * Whether a row behind our fence is taken from a reader that met it on a replica with the horizon `theirs`.
-   * Without a horizon of our own we may have forgotten it, with the tombstones it stood for: then it is not.
+   * Returns true if a row behind our fence may be accepted from a read of a replica whose horizon is
+   * `theirs`. False if we have no horizon: it may have been reset after its tombstones were collected.
    */
   mayHand(slot: number, theirs: number): boolean {
     const ours = this.#horizons[slot >> this.#shift]!;
     return ours > 0 && theirs >= ours;
   }
 
-  /** A row of the slot is dropped. */
+  /** Counts a row dropped from the slot. */
   dropped(slot: number): void {
     this.#changesBehind[slot >> this.#shift]!++;
   }
 
-  /** The slots of a partition, end excluded. */
+  /** Returns the partition's slot range; the end is exclusive. */
   slotsOf(partition: number): { readonly slotFirst: number; readonly slotEnd: number } {
     return { slotFirst: partition << this.#shift, slotEnd: (partition + 1) << this.#shift };
   }
@@ -159,7 +164,7 @@ export class Horizons {
     return this.#fences[partition]!;
   }
 
-  /** @returns whether it rose. */
+  /** Raises the fence. Returns false if it was already as high. */
   raiseFence(partition: number, time: number): boolean {
     if (time <= this.#fences[partition]!) return false;
     this.#fences[partition] = time;
@@ -168,8 +173,8 @@ export class Horizons {
   }
 
   /**
-   * @param now the present as a timestamp, milliseconds
-   * @returns whether it rose.
+   * Raises the horizon. Returns false if it was already as high.
+   * @param now the current timestamp time, in milliseconds
    */
   raiseHorizon(partition: number, time: number, now: number = Number.POSITIVE_INFINITY): boolean {
     if (time <= this.#horizons[partition]!) return false;
@@ -186,43 +191,45 @@ export class Horizons {
   }
 
   /**
-   * Whether a row that is past the horizon may be deleted. One of siblings only when a second horizon has risen
-   * beyond the moment at which a first one covered it: until then a row from before that first proof, which is
-   * younger than the horizon and has an old value in it, may yet arrive, and what is forgotten here is all that
-   * says that the value is dead (`docs/internals/siblings.md`).
+   * Returns true if a row that is past the horizon may be deleted. A siblings row must wait until a second
+   * horizon has passed the moment at which the first one covered it. Until then, a row newer than the horizon
+   * may still arrive with an old value in it, and this row is the only evidence that the value is dead
+   * (`docs/internals/siblings.md`).
    */
   mayForget(slot: number, row: Row): boolean {
     return !isSiblingsRow(row) || rowTime(row) <= this.#forgettable[slot >> this.#shift]!;
   }
 
-  /** Whether a row died at or before the horizon. */
+  /** Returns true if the row was deleted or expired at or before the horizon. */
   isPast(slot: number, row: Row): boolean {
     const horizon = this.#horizons[slot >> this.#shift]!;
     return horizon > 0 && rowTime(row) <= horizon && rowDeathTime(row, this.#offset.ms) <= horizon;
   }
 
   /**
-   * A row of siblings as it is to be merged: without values that were overwritten before the horizon, whatever an
-   * old copy of a disk says. @param held what is held of it here
+   * Strips from an incoming siblings row the values that were overwritten before the horizon, which a
+   * restored old disk could otherwise revive.
+   * @param held the local row
    */
   unsettled(rowKey: RowKey, row: Row, held: Row | undefined, storage: Storage): Row {
     if (!isSiblingsRow(row)) return row;
     const horizon = this.#horizons[rowKeySlot(rowKey) >> this.#shift]!;
-    // What was evicted was not overwritten.
+    // After evictions, a missing value does not prove that it was overwritten.
     if (horizon === 0 || storage.figures().evictions > 0) return row;
     if (held === undefined && this.#mayHaveExpiredBefore(row, horizon)) return row;
     return withoutSettled(rowKey, row, held, horizon);
   }
 
   /**
-   * Whether a row may have been collected as expired before the timestamp offset rose. It counts again until the horizon passes its
-   * expiry time plus the new offset, so a replica that lacks it must take it back: otherwise the replicas differ, and no horizon rises.
+   * Returns true if the row may have been collected as expired before the timestamp offset increased. It is
+   * live again until the horizon passes its expiry time plus the new offset, so a replica that lacks it must
+   * accept it; otherwise the replicas would differ and the horizon could not advance.
    */
   #mayHaveExpiredBefore(row: Row, horizon: number): boolean {
     return rowTime(row) < this.#offset.since && rowExpireAt(row) !== 0 && rowDeathTime(row, 0) <= horizon;
   }
 
-  /** What to do with a row that would change what is held. */
+  /** Decides whether to accept a row that would change local state, and counts changes behind the fence. */
   judge(slot: number, row: Row, source: 'request' | 'sync' | 'hand' | 'mend'): HorizonVerdict {
     const time = rowTime(row);
     if (time > this.#fences[slot >> this.#shift]!) return 'take';

@@ -1,6 +1,6 @@
 /**
- * Values that a replica goes by at once and notes in its storage. What turns out not to be stored was not said: the value
- * before it holds again.
+ * An in-memory map that is persisted as metadata records. A new value takes effect at once, and is rolled
+ * back to the previous one if its write fails.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -11,21 +11,21 @@ import type { StoredWaiter } from './write-batch.ts';
 
 interface Version<V> {
   readonly value: V;
-  /** The version that this one followed, until it is durable. */
+  /** The previous version, retained until this one is durable. */
   before: Version<V> | undefined;
   fate: 'laid' | 'durable' | 'lost';
 }
 
 export interface NotedMapOptions<V> {
   readonly notes: Notes;
-  /** The name of the note of a key. */
+  /** Returns the storage key for a map key. */
   readonly nameOf: (key: number) => ByteString;
   readonly encode: (value: V) => Uint8Array;
-  /** A value holds again, since the one after it was lost. */
+  /** Called with the restored value after a rollback. */
   readonly returned?: (value: V) => void;
 }
 
-/** Each so many releases the map is copied: see `youngCopy`. */
+/** The map is copied after this many releases; see `youngCopy`. */
 const releasesPerCopy = 64;
 
 export class NotedMap<V> {
@@ -49,12 +49,16 @@ export class NotedMap<V> {
     return this.#versions.get(key)?.value;
   }
 
-  /** A value as it was read from storage; one that was set since is newer. */
+  /** Adds a value read from storage, unless a newer one has been set since. */
   load(key: number, value: V): void {
     if (!this.#versions.has(key)) this.#versions.set(key, { value, before: undefined, fate: 'durable' });
   }
 
-  /** @param done told when the value is durable, or that it is not; then with a later one, if there is one by now */
+  /**
+   * Sets and persists a value.
+   * @param done called once the value is durable, or with the error and the value that has superseded it, if
+   *   any
+   */
   set(key: number, value: V, done: (error: CodedError | undefined, later?: V) => void): void {
     const version: Version<V> = { value, before: this.#versions.get(key), fate: 'laid' };
     this.#versions.set(key, version);
@@ -75,13 +79,16 @@ export class NotedMap<V> {
     if (refusal !== undefined) stored(refusal);
   }
 
-  /** Tells `waiter` when the value is durable: at once if it is. */
+  /** Notifies `waiter` once the key's value is durable, synchronously if it already is. */
   whenDurable(key: number, waiter: StoredWaiter): void {
     const { notes, nameOf } = this.#options;
     notes.whenDurable(nameOf(key), waiter);
   }
 
-  /** Forgets a value and leaves its note, if it is durable. Says whether it was. */
+  /**
+   * Drops a value from memory and leaves it in storage. Returns false, doing nothing, if it is not durable
+   * yet.
+   */
   release(key: number): boolean {
     if (this.#versions.get(key)?.fate !== 'durable') return false;
     this.#versions.delete(key);
@@ -89,7 +96,7 @@ export class NotedMap<V> {
     return true;
   }
 
-  /** Deletes the note, also of a value that was released. */
+  /** Deletes a value from memory and storage, even if it was released. */
   delete(key: number): void {
     const { notes, nameOf } = this.#options;
     this.#versions.delete(key);

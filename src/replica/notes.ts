@@ -1,9 +1,9 @@
 /**
- * Keyed notes: entries of the node's own in storage that are looked at before they are changed, as hints
- * are. They go into the write batches of the replica, so that they become durable with the rows of their turn.
+ * Read-your-writes access to the node's metadata records, such as hints and consensus records. Changes join
+ * the replica's write batches, so they become durable atomically with the rows of the same iteration.
  *
- * What a note says is what the write batch of this turn says of it, else the batch under way, else storage. When a
- * batch is lost, whoever counts the notes is told which, for they say again what they said before.
+ * A read checks the open write batch, then the batch in flight, then storage. If a batch fails, its records
+ * revert to their previous values, and `onLost` is notified so that derived counts can be corrected.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -12,14 +12,14 @@ import type { Storage } from '../ports/storage.ts';
 import type { StoredWaiter, WriteBatch } from './write-batch.ts';
 import { isBatchEmpty } from './write-batch.ts';
 
-/** What notes need of the replica: its write batches, and whether it takes anything. */
+/** The parts of the replica that the metadata store uses. */
 export interface BatchHolder {
   readonly storage: Storage;
-  /** The write batch of this turn. */
+  /** Returns the open write batch. */
   writeBatch(): WriteBatch;
-  /** The write batch that is on its way to storage. */
+  /** Returns the write batch that storage has not acknowledged yet, if any. */
   underway(): WriteBatch | undefined;
-  /** Why nothing can be laid down now, or undefined. */
+  /** Returns the reason why writes are currently rejected, if any. */
   refusal(): CodedError | undefined;
   waitFor(writeBatch: WriteBatch, waiter: StoredWaiter | undefined): void;
   wake(): void;
@@ -27,7 +27,7 @@ export interface BatchHolder {
 
 export class Notes {
   readonly #holder: BatchHolder;
-  /** Told of the notes of a write batch that was lost, each with what it would have become. */
+  /** Called with the metadata changes of a write batch that failed. */
   onLost: ((lost: ReadonlyMap<ByteString, Uint8Array | undefined>) => void) | undefined = undefined;
 
   constructor(holder: BatchHolder) {
@@ -35,35 +35,35 @@ export class Notes {
   }
 
   /**
-   * What the note says, durable or not; undefined for none.
-   * @throws CodedError when storage failed, or what it holds is damaged.
+   * Returns the record's latest value, durable or not, or undefined.
+   * @throws CodedError if storage has failed or the record is damaged
    */
   get(key: ByteString): Uint8Array | undefined {
     const writeBatch = this.#batchOf(key);
     return writeBatch === undefined ? this.#holder.storage.get(key) : writeBatch.keyed!.get(key);
   }
 
-  /** Whether a change of the note waits to become durable. */
+  /** Returns true if a change to the record is not durable yet. */
   isPending(key: ByteString): boolean {
     return this.#batchOf(key) !== undefined;
   }
 
-  /** Whether an entry that is changed without being looked at, a row that is dropped among them, waits likewise. */
+  /** Returns true if a blind write of the key, such as a row deletion, is not durable yet. */
   isUnderway(key: ByteString): boolean {
     return isAmong(key, this.#holder.writeBatch()) || isAmong(key, this.#holder.underway());
   }
 
-  /** Whether no change of any note waits to become durable. */
+  /** True if all changes made through `put` are durable. */
   get areDurable(): boolean {
     return this.#holder.writeBatch().keyed === undefined && this.#holder.underway()?.keyed === undefined;
   }
 
-  /** Whether a change of the note is in the write batch of this turn. */
+  /** Returns true if the open write batch changes the record. */
   isLaid(key: ByteString): boolean {
     return this.#holder.writeBatch().keyed?.has(key) === true;
   }
 
-  /** The notes of which a change waits to become durable. */
+  /** Returns the keys whose changes are not durable yet. */
   pendingKeys(): ByteString[] {
     const laid = this.#holder.writeBatch().keyed?.keys() ?? [];
     const underway = this.#holder.underway()?.keyed?.keys() ?? [];
@@ -71,9 +71,9 @@ export class Notes {
   }
 
   /**
-   * Changes the note with the next batch; `value` undefined deletes it. `waiter` is told when that is
-   * durable.
-   * @returns why it was not laid down, or undefined; the waiter is then told nothing.
+   * Adds a change to the open write batch; an undefined `value` deletes the record. Notifies `waiter` once it
+   * is durable.
+   * @returns the error if the change is rejected, in which case `waiter` is not called
    */
   lay(
     key: ByteString,
@@ -92,14 +92,17 @@ export class Notes {
     return undefined;
   }
 
-  /** Tells `waiter` when what `get` gives is durable: at once if it is. */
+  /** Notifies `waiter` once the value that `get` returns is durable, synchronously if it already is. */
   whenDurable(key: ByteString, waiter: StoredWaiter): void {
     const writeBatch = this.#batchOf(key);
     if (writeBatch === undefined) waiter.stored(undefined);
     else this.#holder.waitFor(writeBatch, waiter);
   }
 
-  /** Tells `waiter` when all that is in write batches now, rows too, is durable or refused: at once if nothing does. */
+  /**
+   * Notifies `waiter` once all current write batches, rows included, have completed; synchronously if there
+   * are none.
+   */
   whenBatchesWritten(waiter: StoredWaiter): void {
     const writeBatch = this.#holder.writeBatch();
     const last = isBatchEmpty(writeBatch) ? this.#holder.underway() : writeBatch;
@@ -107,7 +110,7 @@ export class Notes {
     else this.#holder.waitFor(last, waiter);
   }
 
-  /** A write batch was lost: for the replica to call when it is under way no more. */
+  /** Called by the replica after a write batch has failed. */
   lost(writeBatch: WriteBatch): void {
     if (writeBatch.keyed !== undefined) this.onLost?.(writeBatch.keyed);
   }

@@ -1,19 +1,17 @@
 /**
- * Readiness: for which partitions this replica may answer.
+ * Tracks the partitions for which this replica may serve reads.
  *
- * A node whose disk was lost, or came back from an older copy, does not remember what it acknowledged: if it said "no
- * such row" in a read quorum, an acknowledged write could vanish (amnesia). So of each partition the node keeps how far
- * its answers count:
+ * A node whose disk was lost or restored from an older copy has forgotten writes that it acknowledged. If it
+ * answered "no such row" in a read quorum, such a write could vanish (amnesia). Each partition therefore has
+ * a readiness level:
+ * - 0 `none`: rows were lost and are not rebuilt yet. No reads are served.
+ * - 1 `loose`: caught up with the replicas that are currently live, or on a new disk with no evidence of loss
+ *   so far. Only non-linearizable reads are served.
+ * - 2 `full`: caught up with every other replica. All reads are served.
  *
- * - 0 `none`: it lost rows and has not got them back. It answers no read.
- * - 1 `loose`: it holds what the replicas that are live now hold, or, on a disk that was never used, nobody
- *   contradicted so far. It answers reads of policies that are not linearizable.
- * - 2 `full`: every other replica was heard. It answers all reads.
- *
- * Writes are taken at any level: what is durable from now on is as good as any. What is below `full` is kept
- * in a note, so that a crash during the rebuild is only a pause in it.
- *
- * At each start a node is *unsure* for a moment, until the others were asked (`disk-loss-detector.ts`).
+ * Writes are accepted at every level. Levels below `full` are persisted, so a rebuild resumes after a crash.
+ * After every start the node is briefly *unverified*, until it has checked with its peers
+ * (`disk-loss-detector.ts`).
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -29,26 +27,26 @@ export const READY_NONE = 0;
 export const READY_LOOSE = 1;
 export const READY_FULL = 2;
 
-/** Why partitions are not ready: the disk is new to this node, or what was on it is lost. */
+/** Why partitions are not ready: the disk is new, or its data was lost. */
 export type UnreadyReason = 'new' | 'lost';
 
 export const readinessKey: ByteString = `${META_PREFIX}vouching`;
 
-/** Reason and time; then the levels, of four partitions a byte. */
+/** The record's header holds reason and time. The levels follow, four partitions per byte. */
 const headBytes = 7;
 
 export class PartitionReadiness {
   readonly #levels: Uint8Array;
   readonly #shift: number;
-  /** Partitions of each level. */
+  /** The number of partitions at each level. */
   readonly #counts: number[];
   #isUnsure = true;
   #strictUnsure = true;
-  /** Every answer may be given: the one thing that is looked at on the path of a read. */
+  /** True if every read may be served. The only check on the read fast path. */
   isWhole = false;
-  /** How often it changed what may be answered. */
+  /** Incremented whenever readiness changes. */
   changes = 0;
-  /** Why, and since when (wall milliseconds), while some partitions are below full. */
+  /** Why and since when (wall-clock milliseconds) some partitions are below `full`. */
   reason: UnreadyReason | undefined = undefined;
   sinceWall = 0;
 
@@ -63,7 +61,10 @@ export class PartitionReadiness {
     return this.#levels.length;
   }
 
-  /** Reads the note back. A damaged note makes no partition ready: false, and the caller says `lose`. */
+  /**
+   * Loads the levels from storage. Returns false if the record is damaged; the caller must then call
+   * `markUnready`.
+   */
   load(storage: Storage): boolean {
     const stored = storedNote(storage, readinessKey);
     if (stored === undefined) return true;
@@ -80,7 +81,9 @@ export class PartitionReadiness {
     return true;
   }
 
-  /** The note to keep; undefined when there is nothing to remember and it is to be removed. */
+  /**
+   * Returns the metadata record to store, or undefined if all partitions are `full` and it should be deleted.
+   */
   note(): Uint8Array | undefined {
     if (this.isFull) return undefined;
     const note = new Uint8Array(headBytes + Math.ceil(this.#levels.length / 4));
@@ -93,8 +96,8 @@ export class PartitionReadiness {
   }
 
   /**
-   * From now on these partitions have to be won back.
-   * @param partitions those this node is one of several replicas of
+   * Marks partitions as needing a rebuild.
+   * @param partitions those that this node replicates together with other nodes
    */
   lose(reason: UnreadyReason, partitions: Iterable<number>, wall: number): void {
     this.reason = reason;
@@ -104,7 +107,7 @@ export class PartitionReadiness {
     this.#changed();
   }
 
-  /** A partition was won back so far. @returns whether that is news. */
+  /** Raises a partition's level. Returns false if it was already as high. */
   raise(partition: number, level: number): boolean {
     if (level <= this.#levels[partition]!) return false;
     this.#set(partition, level);
@@ -114,8 +117,8 @@ export class PartitionReadiness {
   }
 
   /**
-   * Whether the peers are still to be heard. `strict` alone: reads of linearizable policies wait for them,
-   * the others do not.
+   * Sets whether the node still has to check with its peers. With only `strict` set, just linearizable reads
+   * wait for that.
    */
   setUnsure(unsure: boolean, strict: boolean): void {
     this.#isUnsure = unsure;
@@ -134,7 +137,7 @@ export class PartitionReadiness {
     this.isWhole = this.isFull && !this.#strictUnsure;
   }
 
-  /** Whether every partition is at `full`. */
+  /** True if every partition is at `full`. */
   get isFull(): boolean {
     return this.#counts[READY_FULL] === this.#levels.length;
   }
@@ -143,7 +146,7 @@ export class PartitionReadiness {
     return this.#isUnsure;
   }
 
-  /** Partitions of a level. */
+  /** Returns the number of partitions at a level. */
   count(level: number): number {
     return this.#counts[level]!;
   }
@@ -152,19 +155,19 @@ export class PartitionReadiness {
     return this.#levels[partition]!;
   }
 
-  /** Whether it answers for all that was ever acknowledged of a partition. */
+  /** Returns true if this replica holds every write that it acknowledged for the partition. */
   isWholeIn(partition: number): boolean {
     return !this.#isUnsure && this.#levels[partition] === READY_FULL;
   }
 
-  /** Whether this replica may answer a read of a slot; `strict` for a linearizable one. */
+  /** Returns true if this replica may serve a read of the slot; `strict` means a linearizable read. */
   mayAnswer(slot: number, strict: boolean): boolean {
     if (this.isWhole) return true;
     if (strict ? this.#strictUnsure : this.#isUnsure) return false;
     return this.#levels[slot >> this.#shift]! >= (strict ? READY_FULL : READY_LOOSE);
   }
 
-  /** Whether it may list or count the slots from `slotFrom` to `slotEnd` (end excluded). */
+  /** Returns true if this replica may list or count the slots in [`slotFrom`, `slotEnd`). */
   mayList(slotFrom: number, slotEnd: number): boolean {
     if (this.isWhole) return true;
     if (this.#isUnsure) return false;
@@ -176,7 +179,7 @@ export class PartitionReadiness {
   }
 }
 
-/** Whether ranges of slots (pairs of start and end) may be listed or counted, all of them. */
+/** Returns true if all slot ranges, given as (start, end) pairs, may be listed or counted. */
 export function mayListAll(readiness: PartitionReadiness, ranges: readonly number[]): boolean {
   if (readiness.isWhole) return true;
   for (let i = 0; i + 1 < ranges.length; i += 2) {

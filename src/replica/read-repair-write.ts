@@ -1,8 +1,9 @@
 /**
- * What a read hands on: a row it met on one replica, for another that lacks it.
+ * Read-repair writes: a row that a read found on one replica, sent to another that lacks it.
  *
- * Whoever holds the row says under which horizon it does; the receiver takes a row from behind its own fence only if
- * that horizon is not below its own. Why nothing deleted comes back by it: `docs/internals/tombstones.md`.
+ * The source reports the tombstone horizon under which it holds the row. The receiver accepts a row from
+ * behind its own fence only if that horizon is not below its own. `docs/internals/tombstones.md` explains why
+ * this cannot resurrect deleted data.
  */
 
 import type { RowKey } from '../rows/key.ts';
@@ -12,8 +13,9 @@ import type { Replica } from './replica.ts';
 import type { StoredWaiter } from './write-batch.ts';
 
 /**
- * Merges a row that a replica with the horizon `theirs` held when it was read, milliseconds; 0 if that is not
- * known, and the row is then like any other late message.
+ * Merges a read-repair write.
+ * @param theirs the source replica's horizon in milliseconds, or 0 if unknown; the row is then treated like
+ *   any other delayed message
  */
 export function mergeHanded(
   replica: Replica,
@@ -26,7 +28,10 @@ export function mergeHanded(
   replica.merge(rowKey, row, waiter, trusted ? 'hand' : 'request');
 }
 
-/** The horizon under which a replica holds a row, milliseconds; 0 for none, and while it is being deleted. */
+/**
+ * Returns the horizon under which the replica holds a row, in milliseconds; 0 if there is none or the row is
+ * being deleted.
+ */
 export function horizonOfRow(replica: Replica, rowKey: RowKey): number {
   const { horizons, notes } = replica;
   const horizon = horizons.horizonOf(horizons.partitionOf(rowKeySlot(rowKey)));

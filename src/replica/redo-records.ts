@@ -1,12 +1,22 @@
 /**
- * Redo records: what this replica promised and took of the strict writes of each slot.
+ * The Paxos acceptor's durable state (Multi-Paxos: Lamport 2001): the promised ballot for each group of
+ * slots, and the latest accepted record for each slot. Both are stored as metadata records, outside the key
+ * space.
  *
- * Strict writes of a slot are decided one record after the other, by ballots (Multi-Paxos: Lamport 2001). A record holds
- * the rows of one round, and those of the round before that may not lie among the rows of a majority yet. So the latest one is all that has to
- * be kept, and whoever leads the slot next finds in it, or among the rows of a majority, everything that was decided.
+ * Each hash slot has its own log, whose entries ("records") are committed one at a time. A record holds the
+ * rows of one update batch, plus any earlier rows that a write quorum may not have applied yet. It therefore
+ * subsumes its predecessors, and an acceptor keeps only the latest one: a new leader finds every committed
+ * write either there or in the key space of a majority.
  *
- * Rows of a record become visible (`apply`) only when it is known to be decided: what may yet come to nothing is in no
- * replica's rows, and repair, hints and moves never carry it. See docs/internals/consensus.md.
+ * A slot goes through these steps:
+ * 1. `promise` (phase 1b): the acceptor durably promises to reject lower ballots.
+ * 2. `accept` (phase 2b): it durably replaces the slot's record. The rows are not visible yet.
+ * 3. `apply`: the record is known to be committed, and its rows are merged into the key space.
+ * 4. `truncate`: a write quorum has applied the rows, so only the record's id is kept. The slot is quiescent.
+ *
+ * Uncommitted rows never enter the key space, so anti-entropy, hints and rebalancing cannot spread them.
+ * Knowledge of what is committed is not persisted: after a restart, a record that still has rows is committed
+ * again, which is idempotent. See docs/internals/consensus.md.
  */
 
 import { ByteReader, type ByteString, ByteWriter, briefWriter } from '../base/bytes.ts';
@@ -29,37 +39,38 @@ export type { RecordId };
 
 export interface RedoRecord extends RecordId {
   /**
-   * The records that it builds upon: the last one of each ballot before its own, the latest first. None in records that a ballot
-   * writes long after it was won: nobody asks any more what came before.
+   * The last record of each preceding ballot, newest first; `outcomeOf` resolves in-doubt records from them.
+   * Empty in records written long after their ballot was won, when no earlier leader is still asking.
    */
   readonly ancestors: readonly RecordId[];
-  /** The flushes of its slot that its leader knew of: its rows are made of what these left. None once it has no rows to keep. */
+  /** The slot's flush marks that the leader computed the rows under. Empty once the record is truncated. */
   readonly flushes: readonly FlushMark[];
-  /** None once they are known to lie among the rows of a majority. */
+  /** Empty once the record is truncated, that is, once a write quorum has applied the rows. */
   readonly rows: ReadonlyMap<RowKey, Row>;
 }
 
-/** Of a slot that is not calm (`calm-records.ts`). */
+/** The in-memory state of a slot that is not quiescent (see `calm-records.ts`). */
 interface SlotState {
   readonly record: RedoRecord;
-  /** The latest that is known to be decided: this one, or one before it. Forgotten at a restart. */
+  /** The latest record known to be committed: this one or an earlier one. Not persisted. */
   decided: RecordId | undefined;
-  /** The rows of the record are among ours. Forgotten at a restart. */
+  /** The record's rows have been merged into the local key space. Not persisted. */
   isApplied: boolean;
-  /** Durably so. */
+  /** The applied rows are durable. */
   isMerged: boolean;
-  /** They lie among those of a majority. */
+  /** A write quorum has applied the rows, so the record no longer needs them. */
   isClear: boolean;
-  /** When the record was taken, monotonic milliseconds; 0 for one from before the start. */
+  /** When the record was accepted, in monotonic milliseconds; 0 if it was loaded from storage or adopted. */
   readonly takenAt: number;
 }
 
-/** What became of a record: it was decided, or will never be. */
+/** The outcome of a record: committed (`decided`), or certain never to commit (`void`). */
 export type Fate = 'decided' | 'void';
 
 /**
- * What became of a record, by a later one that is decided: what was decided before that, it builds upon. Undefined where it does not
- * reach so far back, and for records after it.
+ * Derives the outcome of record `id` from a later committed record and its ancestors, which cover everything
+ * committed before it. Returns undefined if the ancestors do not reach back far enough, or if `id` is the
+ * later of the two.
  */
 export function fateOf(id: RecordId, decided: RecordId, ancestors: readonly RecordId[]): Fate | undefined {
   if (compareBallots(id.ballot, decided.ballot) === 0)
@@ -70,20 +81,23 @@ export function fateOf(id: RecordId, decided: RecordId, ancestors: readonly Reco
   return compareBallots(last.ballot, id.ballot) === 0 && id.number <= last.number ? 'decided' : 'void';
 }
 
-/** What becomes of a record that a replica is sent: `outbid` by a higher ballot; `late`, a newer one is here. */
+/**
+ * The acceptor's response to a proposed record: accepted (`taken`), rejected because a higher ballot was
+ * promised (`outbid`), or rejected because a later record is already stored (`late`).
+ */
 export type RecordVerdict = 'taken' | 'outbid' | 'late';
 
-/** What begins the notes of records in storage; the slot follows. */
+/** Storage key prefix of accepted records; the slot number follows. */
 export const REDO_PREFIX: ByteString = `${META_PREFIX}record`;
-/** The same for promises; the group follows. */
+/** Storage key prefix of promises; the group number follows. */
 const promisePrefix: ByteString = `${META_PREFIX}promise`;
-/** For rows of records that were read: all are dropped within seconds. */
+/** Backs the rows of decoded records, which are all dropped within seconds. */
 const slab = new Slab();
 const notesPerPage = 1000;
 const noRows: ReadonlyMap<RowKey, Row> = new Map();
 const noRecords: readonly RecordId[] = [];
 
-/** Negative, zero or positive as `a` is before, equal to or after `b`; every record is after none. */
+/** Orders records by ballot, then number. Undefined sorts before every record. */
 export function compareRecords(a: RecordId | undefined, b: RecordId | undefined): number {
   if (a === undefined || b === undefined) return (a === undefined ? 0 : 1) - (b === undefined ? 0 : 1);
   return compareBallots(a.ballot, b.ballot) || a.number - b.number;
@@ -127,26 +141,32 @@ function noteName(prefix: ByteString, key: number): ByteString {
   return `${prefix}${String.fromCharCode(key >> 8, key & 0xff)}`;
 }
 
-/** So many slots, of one partition, are promised together: few enough for their records to go into one message. */
+/**
+ * Maximum slots in a group: adjacent slots of one partition that share a promise, few enough for their
+ * records to fit one message.
+ */
 const groupSlotsMax = 16;
 
-/** So long after a write all owners have its rows, and need not keep the record, unless something is amiss; milliseconds. */
+/** A healthy write is applied on all replicas and truncated within this many milliseconds. */
 const writeMsMax = 1000;
 
-/** A stale note is written anew when no record took its place for so long, milliseconds: each one that a restart finds is a record to finish. */
+/**
+ * Milliseconds after which a stale stored record is rewritten without its rows, unless a newer one has
+ * replaced it. Every stale record that a restart finds must be committed again.
+ */
 const staleMsMax = 200;
 
 export class RedoRecords {
   readonly #replica: Replica;
   readonly #now: () => number;
   readonly #states: NotedMap<SlotState>;
-  /** What holds for a slot that has no state. */
+  /** The latest record of each slot that has no entry in `#states`. */
   readonly #calm: CalmRecords = new CalmRecords();
-  /** Nothing is taken from a ballot below that of the group. */
+  /** The promised ballot per group. Records of lower ballots are rejected. */
   readonly #promises: NotedMap<Ballot>;
-  /** So many slots are promised together. */
+  /** The number of slots in a group. */
   readonly groupSlots: number;
-  /** Whether an earlier run left any record. */
+  /** True if `load` found any record from before the restart. */
   wereTaken = false;
 
   /** @param now monotonic milliseconds */
@@ -160,7 +180,7 @@ export class RedoRecords {
       notes,
       nameOf: (slot) => noteName(REDO_PREFIX, slot),
       encode: ({ record }) => encodeRecord(record),
-      // Rows that were merged since may be lost with what came after it.
+      // The rows applied since may have been lost along with the later record.
       returned: (state) => {
         state.isApplied = state.isMerged = state.record.rows.size === 0;
       },
@@ -172,12 +192,12 @@ export class RedoRecords {
     });
   }
 
-  /** Reads all notes back, page by page. */
+  /** Loads all promises and records from storage. */
   load(storage: Storage, done: NotesLoaded): void {
     const loadPromise = (group: number, ballot: Ballot): void => this.#promises.load(group, ballot);
     const loadRecord = (slot: number, record: RedoRecord): void => {
       this.wereTaken = true;
-      // One that was taken since is newer.
+      // A record accepted since startup is newer than the stored one.
       if (this.#latest(slot) !== undefined) return;
       this.#states.load(slot, stateOf(record, undefined, 0));
       this.#calmDown(slot);
@@ -189,19 +209,19 @@ export class RedoRecords {
     });
   }
 
-  /** The number of the group that a slot is promised with. */
+  /** Returns the number of the group that the slot shares its promise with. */
   groupOf(slot: number): number {
     return Math.floor(slot / this.groupSlots);
   }
 
-  /** The ballot that a slot is promised to; undefined if it never was. */
+  /** Returns the ballot promised for the slot, if any. Accepting a record implies a promise to its ballot. */
   promised(slot: number): Ballot | undefined {
     const promised = this.#promises.get(this.groupOf(slot));
     const taken = this.#latest(slot)?.ballot;
     return taken === undefined || isBelow(taken, promised) ? promised : taken;
   }
 
-  /** The highest ballot that any of the slots is promised to that are promised with this one. */
+  /** Returns the highest ballot promised for any slot in this slot's group. */
   highestPromised(slot: number): Ballot | undefined {
     let highest = this.#promises.get(this.groupOf(slot));
     for (const { ballot } of this.recordsWith(slot).values()) if (!isBelow(ballot, highest)) highest = ballot;
@@ -216,12 +236,15 @@ export class RedoRecords {
     return { ballot, number, ancestors, flushes: NO_FLUSHES, rows: noRows };
   }
 
-  /** Which one `record` is, to be looked at at once. */
+  /**
+   * Returns the id of the slot's latest record without allocating. The result is mutable, so do not retain
+   * it.
+   */
   #latest(slot: number): RecordId | undefined {
     return this.#states.get(slot)?.record ?? this.#calm.get(slot);
   }
 
-  /** The latest record of a slot that is known to be decided. */
+  /** Returns the id of the slot's latest record that is known to be committed. */
   #decided(slot: number): RecordId | undefined {
     const state = this.#states.get(slot);
     if (state !== undefined) return state.decided;
@@ -229,13 +252,13 @@ export class RedoRecords {
     return calm?.isDecided ? { ballot: calm.ballot, number: calm.number } : undefined;
   }
 
-  /** What became of a record that was written for a slot, as far as this replica knows; see `fateOf`. */
+  /** Returns the outcome of a record of the slot, if this acceptor can derive it; see `outcomeOf`. */
   fateOf(slot: number, id: RecordId): Fate | undefined {
     const decided = this.#decided(slot);
     return decided && fateOf(id, decided, this.record(slot)!.ancestors);
   }
 
-  /** The records of the slots that are promised with this one, by slot. */
+  /** Returns the latest record of every slot in this slot's group, as reported in a PROMISE. */
   recordsWith(slot: number): ReadonlyMap<number, RedoRecord> {
     const records: Map<number, RedoRecord> = new Map();
     const first = this.groupOf(slot) * this.groupSlots;
@@ -246,7 +269,7 @@ export class RedoRecords {
     return records;
   }
 
-  /** Forgets the slots that this node does not own any more. */
+  /** Deletes the records and promises of slots that this node no longer replicates. */
   keepOnly(isOwned: (slot: number) => boolean): void {
     for (let slot = 0; slot < SLOT_COUNT; slot++)
       if (this.#latest(slot) !== undefined && !isOwned(slot)) this.forget(slot);
@@ -254,26 +277,32 @@ export class RedoRecords {
       if (!isOwned(group * this.groupSlots)) this.#promises.delete(group);
   }
 
-  /** Whether a write of the key may be decided that is not among our rows yet: a strict read is not to miss it. */
+  /**
+   * Returns true if an accepted, unapplied record contains the key. That write may already be committed, so a
+   * linearizable read must not be served from the local row.
+   */
   isOpen(rowKey: RowKey): boolean {
     if (this.#states.size === 0) return false;
     const state = this.#states.get(rowKeySlot(rowKey));
     return state !== undefined && !state.isApplied && state.record.rows.has(rowKey);
   }
 
-  /** Whether a record of the slot keeps rows: they may not lie among those of a majority yet. */
+  /** Returns true if the slot's record is not truncated: a write quorum may not have applied its rows. */
   keepsRows(slot: number): boolean {
     return (this.#states.get(slot)?.record.rows.size ?? 0) > 0;
   }
 
-  /** Whether some record has kept rows for longer than writes take: another owner may lack them. */
+  /**
+   * True if a record has stayed untruncated for longer than a healthy write takes, so another replica may
+   * lack its rows.
+   */
   get areOpen(): boolean {
     return this.unfinished(this.#now() - writeMsMax).length > 0;
   }
 
   /**
-   * Time of the oldest row that is in a record of one of the slots, and perhaps in nobody's rows; Infinity for none. A stale note counts: after
-   * a restart it is such a record again.
+   * Returns the time of the oldest row in any record of these slots, or Infinity. Such a row may be in no
+   * replica's key space yet. Stale stored records count, because a restart revives them.
    */
   oldestOpenTime(slotFirst: number, slotEnd: number): number {
     let oldest = Number.POSITIVE_INFINITY;
@@ -285,7 +314,9 @@ export class RedoRecords {
     return oldest;
   }
 
-  /** A key of each slot whose record has waited since before `takenBefore` for somebody to finish it. */
+  /**
+   * Returns one key for each slot whose record was accepted before `acceptedBefore` and is still untruncated.
+   */
   unfinished(takenBefore: number): readonly RowKey[] {
     const keys: RowKey[] = [];
     for (const slot of this.#states.keys()) {
@@ -297,8 +328,8 @@ export class RedoRecords {
   }
 
   /**
-   * Promises a slot, and all that are promised with it, to a ballot. `waiter` is told when that is durable.
-   * @returns false if it is promised to a higher one
+   * Phase 1b: promises the slot's whole group to `ballot`, and notifies `waiter` once the promise is durable.
+   * @returns false if a higher ballot was promised
    */
   promise(slot: number, ballot: Ballot, waiter: StoredWaiter): boolean {
     if (isBelow(ballot, this.highestPromised(slot))) return false;
@@ -307,8 +338,10 @@ export class RedoRecords {
   }
 
   /**
-   * Takes a record in the place of the one that is here. `waiter` is told when that is durable.
-   * @param decided a record that is known to be decided: if it is the one that is here, its rows are applied
+   * Phase 2b: replaces the slot's record, and notifies `waiter` once the new one is durable. A retransmission
+   * is acknowledged again. `waiter` is not called if the record is rejected.
+   * @param committed a record known to be committed; if it is the one being replaced, its rows are applied
+   *   first
    */
   take(slot: number, record: RedoRecord, decided: RecordId | undefined, waiter: StoredWaiter): RecordVerdict {
     if (isBelow(record.ballot, this.promised(slot))) return 'outbid';
@@ -325,8 +358,9 @@ export class RedoRecords {
   }
 
   /**
-   * A record is decided: its rows are merged into ours. `waiter` is told when they are durable.
-   * @returns false if that is not the record that is here
+   * Marks a record as committed and merges its rows into the key space. Notifies `waiter` once they are
+   * durable.
+   * @returns false if `id` is not the slot's latest record
    */
   apply(slot: number, id: RecordId, waiter: StoredWaiter | undefined): boolean {
     if (compareRecords(this.#latest(slot), id) !== 0) return false;
@@ -340,7 +374,7 @@ export class RedoRecords {
     state.decided = { ballot: record.ballot, number: record.number };
     state.isApplied = true;
     const stored = (error: CodedError | undefined): void => {
-      // What could not be stored is not there after all.
+      // If the write failed, the rows are not applied after all.
       state.isApplied = state.isMerged = error === undefined;
       this.#calmDown(slot);
       waiter?.stored(error);
@@ -350,7 +384,10 @@ export class RedoRecords {
     return true;
   }
 
-  /** The rows of a decided record lie among those of a majority: it need not keep them. */
+  /**
+   * Truncates a committed record whose rows a write quorum has applied, applying them locally first if
+   * needed.
+   */
   clear(slot: number, id: RecordId): void {
     const state = this.#states.get(slot);
     if (state === undefined || compareRecords(state.record, id) !== 0) return;
@@ -359,23 +396,25 @@ export class RedoRecords {
     else this.apply(slot, id, undefined);
   }
 
-  /** Lets go of the state of a slot, once its record is durable and has no rows that need be kept. */
+  /** Makes the slot quiescent once its record is durable and its rows are no longer needed. */
   #calmDown(slot: number): void {
     const state = this.#states.get(slot);
     if (state === undefined || !state.isClear || !state.isMerged) return;
     const { record, decided } = state;
     const isDecided = compareRecords(record, decided) === 0;
-    // That one before it is decided is not to be forgotten.
+    // A quiescent record cannot express that an earlier record is committed, so keep the full state.
     if (!isDecided && decided !== undefined) return;
     if (!this.#states.release(slot)) return;
-    // One object for the slots of a group: it is looked at for each write, and is then likelier to be in the processor's cache.
+    // Share one ballot object per group: every write reads it, so it tends to stay in the CPU cache.
     const promised = this.#promises.get(this.groupOf(slot));
     const isPromised = promised !== undefined && compareBallots(promised, record.ballot) === 0;
     this.#calm.set(slot, isPromised ? promised : record.ballot, record.number, record.ancestors, isDecided);
     if (record.rows.size > 0) this.#calm.stale(slot, oldestTime(record), this.#now());
   }
 
-  /** Writes the stale notes of slots that stayed calm anew, without rows. To be called every now and then. */
+  /**
+   * Rewrites the stored records of slots that have stayed quiescent, without their rows. Call periodically.
+   */
   renewNotes(): void {
     const now = this.#now();
     for (const slot of this.#calm.takeStale(now - staleMsMax)) {
@@ -384,7 +423,7 @@ export class RedoRecords {
         if (error === undefined) this.#calm.noted(slot);
         else if (this.#calm.get(slot) !== undefined) this.#calm.stale(slot, time, now);
       };
-      // The note of a later record is on its way, and may not arrive.
+      // A later record is being written, but that write may fail: try again later.
       if (this.#states.get(slot) !== undefined) this.#calm.stale(slot, time, now);
       else {
         const note = encodeRecord(this.record(slot)!);
@@ -394,7 +433,10 @@ export class RedoRecords {
     }
   }
 
-  /** Takes over what another replica promised and took, as far as it is later: after a loss, and for a slot that moved here. */
+  /**
+   * State transfer: adopts a peer's promise and record where they are later than the local ones. Used after
+   * data loss, and when the slot moves to this node.
+   */
   adopt(slot: number, promised: Ballot, record: RedoRecord | undefined, waiter: StoredWaiter): void {
     const group = this.groupOf(slot);
     const both = new AllStored(2, waiter);
@@ -406,7 +448,7 @@ export class RedoRecords {
     else this.#keep(slot, stateOf(record, undefined, 0), both);
   }
 
-  /** This node is no owner of the slot any more. */
+  /** Deletes the record of a slot that this node no longer replicates. */
   forget(slot: number): void {
     this.#states.delete(slot);
     this.#calm.delete(slot);
@@ -416,7 +458,7 @@ export class RedoRecords {
     this.#states.set(slot, state, (error, later) => {
       if (error === undefined) this.#calm.noted(slot);
       this.#calmDown(slot);
-      // What was laid since may hold the record all the same.
+      // A later write of the same record may still succeed, so the outcome is unknown.
       const isBuiltUpon = error !== undefined && later?.record === state.record;
       waiter.stored(isBuiltUpon ? new CodedError(error.code, 'unknown', error.message) : error);
     });
@@ -428,20 +470,20 @@ function stateOf(record: RedoRecord, decided: RecordId | undefined, takenAt: num
   return { record, decided, isApplied: isEmpty, isMerged: isEmpty, isClear: isEmpty, takenAt };
 }
 
-/** Of its rows; Infinity for none. */
+/** Returns the time of the record's oldest row, or Infinity if it has none. */
 function oldestTime({ rows }: RedoRecord): number {
   let oldest = Number.POSITIVE_INFINITY;
   for (const row of rows.values()) oldest = Math.min(oldest, rowTime(row));
   return oldest;
 }
 
-/** The rows in a note, for oracles; none if it is damaged. */
+/** Returns the rows of a stored record, or none if it is damaged. For test oracles. */
 export function rowsOfNote(note: Uint8Array): ReadonlyMap<RowKey, Row> {
   return decodeRecord(note)?.rows ?? noRows;
 }
 
 function encodeRecord(record: RedoRecord): Uint8Array {
-  // What the rows take is known: a writer that grows copies them over and over.
+  // Size the buffer up front: a growing writer would copy the rows repeatedly.
   let bytes = 160;
   for (const [rowKey, row] of record.rows) bytes += rowKey.length + row.length + 6;
   const writer = briefWriter(bytes);
@@ -465,10 +507,10 @@ function decodePromise(note: Uint8Array): Ballot | undefined {
   return body === undefined ? undefined : readBallot(new ByteReader(body));
 }
 
-/** Told whether the storage gave all notes, and where those lie that are damaged. */
+/** Receives whether every range read succeeded, and the keys of damaged entries. */
 type NotesLoaded = (areRead: boolean, damaged: readonly ByteString[]) => void;
 
-/** Reads back what was noted under a prefix. */
+/** Loads all metadata records under a prefix, one page at a time. */
 function loadNotes<V>(
   storage: Storage,
   prefix: ByteString,

@@ -1,6 +1,4 @@
-/**
- * What a replica is made from, and whom it answers: the types of `replica.ts`.
- */
+/** The options and callback interfaces of `replica.ts`. */
 
 import type { CodedError } from '../base/errors.ts';
 import type { TimestampOffset } from '../causality/timestamp-offset.ts';
@@ -10,30 +8,34 @@ import type { RowKey } from '../rows/key.ts';
 import type { Row, Stamp } from '../rows/row.ts';
 
 /**
- * Where a row to be merged comes from, which decides what is believed of an old one:
- * - `request`: a client's write, a hint, a read repair. Its message may be an hour late.
- * - `sync`: anti-entropy, from a replica whose horizon is not below ours and that holds it now.
- * - `hand`: a read, from a replica that held it when it was asked; see `read-repair-write.ts`.
- * - `mend`: what a read quorum holds in place of a damaged row; see `replaceDamaged`.
+ * The origin of a row being merged, which determines whether an old row is trusted:
+ * - `request`: a client write, a hint or a read repair. The message may have been delayed by an hour.
+ * - `sync`: anti-entropy, from a replica that holds the row now and whose horizon is not below ours.
+ * - `hand`: read repair, from a replica that held the row when it was read; see `read-repair-write.ts`.
+ * - `mend`: a read quorum's replacement for a damaged row; see `replaceDamaged`.
  */
 export type MergeSource = 'request' | 'sync' | 'hand' | 'mend';
 
-/** Told of every row key whose row is handed to storage or deleted there: hash trees follow it. */
+/** Notified of every row written to or deleted from storage. Keeps the Merkle trees up to date. */
 export interface RowWatcher {
   rowChanged(rowKey: RowKey, isDeleted: boolean): void;
-  /** Told at once of each part of a collection that changes, before it goes to storage; and if that did not take it. */
+  /**
+   * Called as soon as a part row changes, before it is written, and again with `isLost` if the write fails.
+   */
   partChanged?(rowKey: RowKey, isLost: boolean): void;
 }
 
-/** Told where rows meet that may be of two types. */
+/** Notified when two rows that may be of different data types are merged. */
 export interface TypeWatcher {
-  /** Whether a row was under way for longer than the request that wrote it. */
+  /** Returns true if the row was in transit for longer than the request that wrote it could last. */
   isLate(row: Row): boolean;
-  /** @param held of what was there; only its header, where `merged` is no row of siblings */
+  /** @param held the previous row; only its header, unless `merged` is a siblings row */
   merged(rowKey: RowKey, held: Row, row: Row, merged: Row, flushedUpTo: Stamp): void;
 }
 
-/** Told what this replica holds: the effective stamp, and the row unless the flush stamp is what answers. */
+/**
+ * Receives the result of a local read: the row and its timestamp, or the flush mark if there is no live row.
+ */
 export interface ReadWaiter {
   local(error: CodedError | undefined, stamp: Stamp, row: Row | undefined): void;
 }
@@ -42,19 +44,21 @@ export interface ReplicaOptions {
   readonly storage: Storage;
   readonly durability: Durability;
   readonly log: Log;
-  /** Asks for the end of the turn. */
+  /** Schedules the end of the event-loop iteration. */
   readonly wake: () => void;
-  /** Notes to store with every batch: the clock's high-water mark. */
+  /** Returns the metadata record to store with every batch: the clock's high-water mark. */
   readonly noteOfCommit: () => StorageWrite | undefined;
-  /** Told when a batch, and with it that note, is durable. */
+  /** Called when a batch, including that record, is durable. */
   readonly committed?: () => void;
-  /** Told of a row that failed its checksum when it was read; false if that is no news. */
+  /**
+   * Called when a read finds a row that fails its checksum. Returns false if the damage was already known.
+   */
   readonly rowDamaged?: (rowKey: RowKey) => unknown;
-  /** Told of every row that changes in storage. */
+  /** Notified of every row that changes in storage. */
   readonly watcher?: RowWatcher;
   readonly types?: TypeWatcher;
-  /** Relates expiry times to horizons; zero if left out. */
+  /** Converts expiry times for comparison with horizons. Defaults to zero. */
   readonly offset?: TimestampOffset;
-  /** Partitions of the ring, for horizons; 1024 if left out. */
+  /** The number of ring partitions, each of which has a horizon. Defaults to 1024. */
   readonly partitionCount?: number;
 }

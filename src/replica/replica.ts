@@ -1,16 +1,15 @@
 /**
- * The replica: what this node itself holds, and the only place that writes it.
+ * The local replica: this node's rows, and the only writer of its storage.
  *
- * Rows are collected in the write batch of this turn, each merged with what is there; at the end of the turn the batch
- * goes to storage as one atomic write, and when storage says it is safe, everyone who waited for a row in it is told.
- * One batch is under way at a time; the next one fills meanwhile. That is group commit: one fsync for many requests.
+ * Incoming rows are merged with the stored ones and collected in the open write batch. At the end of the
+ * event-loop iteration the batch is written atomically, and its waiters are notified once it is durable. One
+ * batch is in flight at a time while the next one fills (group commit: one fsync for many requests).
  *
- * A row in a batch is merged against and seen at once, but nobody is told of it before it is durable: a reader who
- * needs it waits for the batch (`read`).
+ * Later merges see a batched row at once, but readers do not: `read` waits until the batch is durable.
  *
- * Every row with a stamp not above that of the last flush of its database (`flushes`) is dead, here and wherever it comes from
- * later. A missing row then reads as if it were a tombstone with that stamp. A flush is a change like any other: what
- * rests on it is not told before it is durable.
+ * A row at or below its database's flush mark (`flushes`) is dead, including one that arrives later. A
+ * missing row then reads as a tombstone with the mark's timestamp. Like any other write, a flush mark is not
+ * exposed before it is durable.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -50,12 +49,14 @@ export type { MergeSource, ReadWaiter, ReplicaOptions, RowWatcher } from './repl
 export type { StoredWaiter } from './write-batch.ts';
 
 /**
- * While slot marks are not known: a damaged row whose stamp is newer than an arriving one by more than this
- * has a damaged stamp.
+ * Used while slot marks are unknown: if a damaged row is newer than an incoming one by more than this, its
+ * timestamp is assumed to be corrupt.
  */
 const lateMaxMs = 3_600_000;
 
-/** A write may be under way for so long, milliseconds: the longest a request between nodes may take. */
+/**
+ * The longest that a write can be in flight, in milliseconds: the maximum timeout of a request between nodes.
+ */
 const underwayMaxMs = 65_536;
 
 function fullError(): CodedError {
@@ -74,26 +75,26 @@ export class Replica {
   readonly #options: ReplicaOptions;
   #writeBatch: WriteBatch = emptyBatch();
   #underway: WriteBatch | undefined = undefined;
-  /** Up to when databases were emptied. Raised by `flushUpTo` alone. */
+  /** The flush marks. Raised only by `flushUpTo`. */
   readonly flushes: FlushMarks = new FlushMarks();
-  /** Whether the flush marks are in storage for good; if not, the write batch their notes are in, unless that failed. */
+  /** Whether the flush marks are durable; if not, the write batch that carries them, unless it failed. */
   #isFlushDurable = true;
   #flushBatch: WriteBatch | undefined = undefined;
   #failure: CodedError | undefined = undefined;
-  /** Whether notes that this node keeps about itself could be read at the start, and passed their checksums. */
+  /** False if any of the node's metadata records was unreadable or failed its checksum at startup. */
   areNotesIntact = true;
-  /** Where those lie that did not. */
+  /** The keys of those records. */
   #notesDamaged: readonly ByteString[] = [];
-  /** Rows that failed their checksum when read, since start. */
+  /** Rows that failed their checksum on a read since startup. */
   rowsDamaged = 0;
-  /** Damaged rows that gave way to others, since start: what they held besides is forgotten here. */
+  /** Damaged rows replaced since startup. Any other data that they held is lost on this node. */
   rowsReplaced = 0;
-  /** Rows that were refused because storage did not keep up, since start. */
+  /** Rows rejected by backpressure since startup. */
   rowsRefusedFull = 0;
   readonly #marks: SlotMarks = new SlotMarks();
-  /** What is too old to be taken, a partition. */
+  /** The tombstone fence and horizon of each partition. */
   readonly horizons: Horizons;
-  /** Notes of the node that are looked at before they are changed: hints. */
+  /** Metadata records that are read back before they are durable, such as hints. */
   readonly notes: Notes;
 
   constructor(options: ReplicaOptions) {
@@ -110,9 +111,9 @@ export class Replica {
   }
 
   /**
-   * Reads the flush marks back. Call once before anything else.
-   *
-   * @param mark a clock reading not below that of any row in storage; left out, nothing is known of them.
+   * Loads the horizons and flush marks. Call once, before any other method.
+   * @param mark an upper bound on the clock readings of all stored rows; if omitted, every merge looks up its
+   *   row
    */
   start(mark?: HlcReading): void {
     if (mark !== undefined) this.#marks.set(mark);
@@ -121,35 +122,38 @@ export class Replica {
     this.foundDamaged(this.flushes.load(this.#options.storage));
   }
 
-  /** Notes under these keys are damaged: this node lost something. They go when that is stored, or each start would find them. */
+  /**
+   * Reports damaged metadata records, which means that this node has lost data. They are deleted when the
+   * loss is recorded, or every start would find them again.
+   */
   foundDamaged(keys: readonly ByteString[]): void {
     if (keys.length > 0) this.areNotesIntact = false;
     this.#notesDamaged = [...this.#notesDamaged, ...keys];
   }
 
-  /** Why storage can no longer be trusted, once it failed. */
+  /** The error after which storage is no longer trusted, if any. */
   get failure(): CodedError | undefined {
     return this.#failure;
   }
 
-  /** Whether a row counts as stored only once a disk has it for good. */
+  /** True if writes are acknowledged only after fsync. */
   get waitsForDisk(): boolean {
     return this.#options.durability === 'always';
   }
 
-  /** Whether rows go by themselves, to make room: nobody can prove then to hold them all. */
+  /** True if storage evicts rows, in which case no replica can be proved complete. */
   get evicts(): boolean {
     return this.#options.storage.evicts === true;
   }
 
-  /** Whether something that was held may be missing though nobody overwrote it. */
+  /** True if a stored row may be missing although it was never overwritten. */
   get mayHaveForgotten(): boolean {
     return this.evicts || this.rowsReplaced > 0 || this.#options.storage.loss !== undefined;
   }
 
   /**
-   * The row as the next merge would see it, durable or not; dead rows included.
-   * @throws CodedError when storage failed, or what it holds is damaged.
+   * Returns the latest version of the row, durable or not, even if it is dead.
+   * @throws CodedError if storage has failed or the row is damaged
    */
   #lookup(rowKey: RowKey): Row | undefined {
     return (
@@ -160,7 +164,7 @@ export class Replica {
   #lookupStored(rowKey: RowKey, isBrief = false): Row | undefined {
     if (this.#failure !== undefined) throw this.#failure;
     const row = this.#getStored(rowKey, isBrief);
-    // Rows of a memory engine were checked when they came and never left this process.
+    // The memory engine's rows were verified on arrival and never left this process.
     if (row === undefined || !this.#options.storage.durable) return row;
     if (!isRowIntact(rowKey, row)) {
       this.#damaged(rowKey);
@@ -169,7 +173,7 @@ export class Replica {
     return row;
   }
 
-  /** Whether a restart would find the same flush stamp. */
+  /** True if a restart would find the current flush marks. */
   get isFlushDurable(): boolean {
     return this.#isFlushDurable;
   }
@@ -191,14 +195,12 @@ export class Replica {
     });
   }
 
-  /** Whether the row is dead by a flush. */
+  /** Returns true if the row is at or below its database's flush mark. */
   isFlushed(rowKey: RowKey, row: Row): boolean {
     return this.flushes.changes > 0 && compareRowStamp(row, this.flushes.of(rowKey)) <= 0;
   }
 
-  /**
-   * Tells `out` what is held: before returning if that is durable, else when its write batch is.
-   */
+  /** Reads a row. Calls `out` synchronously if the row is durable, otherwise when its write batch is. */
   read(rowKey: RowKey, out: ReadWaiter): void {
     let row: Row | undefined;
     try {
@@ -222,7 +224,10 @@ export class Replica {
     }
   }
 
-  /** Tells `out` of a durable row, or of the flush stamp if that is above it; once the flush stamp is durable. */
+  /**
+   * Passes a durable row to `out`, or the flush mark if the row is missing or flushed. Waits until the mark
+   * is durable.
+   */
   answer(rowKey: RowKey, row: Row | undefined, out: ReadWaiter): void {
     if (row !== undefined && !this.isFlushed(rowKey, row)) {
       out.local(undefined, rowStamp(row), row);
@@ -238,7 +243,7 @@ export class Replica {
     }
   }
 
-  /** The write batch to wait for until the flush stamp is durable; their notes are laid on again if that failed. */
+  /** Returns the write batch that carries the flush marks, adding them again if the last attempt failed. */
   #batchOfFlush(): WriteBatch {
     if (this.#flushBatch === undefined) {
       this.#flushBatch = this.#writeBatch;
@@ -249,22 +254,25 @@ export class Replica {
   }
 
   /**
-   * The fastest read: the row if it is there and durable, undefined if it is missing or dead by a
-   * flush. Only meaningful when `isPending` is false.
-   * @param isBrief the row is only looked at before the next write
-   * @throws CodedError when storage failed, or what it holds is damaged.
+   * The read fast path: returns the stored row, or undefined if it is missing or flushed. Valid only if
+   * `isPending` is false.
+   * @param isBrief the caller uses the row only until the next write
+   * @throws CodedError if storage has failed or the row is damaged
    */
   peek(rowKey: RowKey, isBrief = false): Row | undefined {
     const row = this.#lookupStored(rowKey, isBrief);
     return row !== undefined && this.isFlushed(rowKey, row) ? undefined : row;
   }
 
-  /** Whether a change of this row waits to become durable. */
+  /** Returns true if a change to the row, or a flush mark, is not durable yet. */
   isPending(rowKey: RowKey): boolean {
     return !this.#isFlushDurable || this.#batchOf(rowKey) !== undefined;
   }
 
-  /** Whether storage has been given a change of this row, and may show it, but has not said that it is durable. */
+  /**
+   * Returns true if a change to the row was submitted to storage, which may expose it, but is not
+   * acknowledged yet.
+   */
   isUnderway(rowKey: RowKey): boolean {
     return this.#underway?.rows.has(rowKey) === true;
   }
@@ -275,12 +283,15 @@ export class Replica {
   }
 
   /**
-   * Merges a row into what is held. `waiter` is told when what is held afterwards is durable: the row
-   * itself, or a greater one that was there; or that this cannot be. The clock must have observed the
-   * row's stamp: the mark stored with the batch says that no row in storage is above it.
-   * An old row that would change what is held is refused with `straggler` below the partition's fence
+   * Merges a row into the local state. Notifies `waiter` when the result (this row or a newer one) is
+   * durable, or on failure. The clock must already have observed the row's timestamp, because the reading
+   * stored with each batch is an upper bound on all stored rows.
+   *
+   * A row behind the partition's fence that would change local state is rejected with `straggler`
    * (`horizons.ts`).
-   * @param base the stamp of a row of which this one knows all: if that is what is held, there is nothing to merge
+   *
+   * @param base the timestamp of a version that this row subsumes; if that version is the local one, the
+   *   merge is skipped
    */
   merge(
     rowKey: RowKey,
@@ -294,7 +305,7 @@ export class Replica {
       return;
     }
     if (this.isFlushed(rowKey, row)) {
-      // Dead on arrival: a row from before the flush. The flush stamp answers for it.
+      // The row predates a flush, so the flush mark supersedes it.
       if (this.#isFlushDurable) waiter?.stored(undefined);
       else this.#await(this.#batchOfFlush(), waiter);
       return;
@@ -305,7 +316,7 @@ export class Replica {
       return;
     }
     const isNews = this.#marks.raise(rowKeySlot(rowKey), row);
-    // A last-write-wins row above its slot's mark is later than all that may be there, siblings too.
+    // A last-write-wins row above its slot's mark supersedes anything stored, including siblings.
     if (isNews && !isSiblingsRow(row)) {
       if (this.#options.types?.isLate(row)) this.#tellTypes(rowKey, this.#headerHeld(rowKey), row, row);
       this.#lay(rowKey, row, waiter);
@@ -329,12 +340,12 @@ export class Replica {
         waiter?.stored(error);
         return;
       }
-      old = undefined; // a damaged row gives way to an intact one
+      old = undefined; // an intact row replaces a damaged one
       this.rowsReplaced++;
     }
     const isOver = mayLayOver && old !== undefined && compareRowStamp(old, base) === 0;
     const merged = isOver ? row : this.#mergedNews(rowKey, old, row, source);
-    // A change that names its base comes straight from its writer: a plain write has only overtaken it.
+    // A change with a base comes directly from its writer, so a plain write has merely overtaken it.
     if (!isOver && (base === undefined || isSiblingsRow(merged))) this.#tellTypes(rowKey, old, row, merged);
     if (merged === old) {
       const writeBatch = this.#batchOf(rowKey);
@@ -348,7 +359,7 @@ export class Replica {
     if (held !== undefined) this.#options.types?.merged(rowKey, held, row, merged, this.flushes.of(rowKey));
   }
 
-  /** At least the header of what is held, unchecked. */
+  /** Returns at least the header of the local row, without verifying its checksum. */
   #headerHeld(rowKey: RowKey): Row | undefined {
     const { storage } = this.#options;
     const peek = storage.head === undefined ? peekStored : peekHead;
@@ -356,7 +367,7 @@ export class Replica {
     return held !== undefined && held.length >= ROW_HEADER_BYTES ? held : undefined;
   }
 
-  /** Lays what a row that came makes of what is held, unless the row is too old to change anything. */
+  /** Adds the merged row to the batch, unless the fence or horizon rules out the incoming row. */
   #layIfTaken(
     rowKey: RowKey,
     row: Row,
@@ -369,7 +380,10 @@ export class Replica {
     else waiter?.stored(verdict === 'dead' ? undefined : stragglerError());
   }
 
-  /** Whether a row can be stored without a batch: the engine waits for nothing, and no batch has a say in it. */
+  /**
+   * Returns true if the row can bypass batching: the engine writes synchronously, and no batch affects the
+   * row.
+   */
   mayPut(rowKey: RowKey): boolean {
     if (this.#options.storage.put === undefined || this.#underway !== undefined) return false;
     const { rows, notes } = this.#writeBatch;
@@ -377,9 +391,9 @@ export class Replica {
   }
 
   /**
-   * The shortest write: stores a new row of this node at once. Only where `mayPut` says so. False, and nothing was done,
-   * if more is to be looked at: that is for `merge`. The row's bytes are not kept. The clock's mark does not go with it,
-   * since it is there for a storage that outlives the process.
+   * The write fast path: stores a new local row synchronously. Requires `mayPut`. Returns false, having done
+   * nothing, if `merge` is needed. The row's buffer is not retained. The clock's high-water mark is not
+   * written, since only persistent engines need it.
    */
   put(rowKey: RowKey, row: Row): boolean {
     const { storage, watcher } = this.#options;
@@ -394,19 +408,19 @@ export class Replica {
     return this.#merged(rowKey, old, news);
   }
 
-  /** What is to be held after `row` came: `old` itself if that says it all. */
+  /** Returns the merge of the two rows: `old` itself if it subsumes `row`. */
   #merged(rowKey: RowKey, old: Row | undefined, row: Row): Row {
     if (!isSiblingsRow(row) && (old === undefined || !isSiblingsRow(old))) {
       return old === undefined ? row : mergeRows(rowKey, old, row);
     }
-    // What a flush declared dead stays dead, even within a row that is younger than the flush.
+    // Flushed siblings stay dead, even inside a row that is newer than the flush.
     const arrived = this.flushes.changes > 0 ? withoutFlushed(rowKey, row, this.flushes.of(rowKey)) : row;
     return old === undefined || this.isFlushed(rowKey, old) ? arrived : mergeRows(rowKey, old, arrived);
   }
 
   /**
-   * What is held of a row now, durable or not; undefined for none, or one that is dead by a flush.
-   * @throws CodedError when storage failed, or what it holds is damaged.
+   * Returns the latest version of the row, durable or not, or undefined if it is missing or flushed.
+   * @throws CodedError if storage has failed or the row is damaged
    */
   held(rowKey: RowKey): Row | undefined {
     const row = this.#lookup(rowKey);
@@ -414,8 +428,8 @@ export class Replica {
   }
 
   /**
-   * Whether the row with this stamp is what is held, durably, by a look at its header alone. False also where that cannot tell: `held`
-   * can, or says why not.
+   * Returns true if the durable row has this timestamp, reading only its header. False is inconclusive: use
+   * `held` for a definite result or an error.
    */
   holdsStamp(rowKey: RowKey, stamp: Stamp): boolean {
     if (stampTime(stamp) === 0 || this.#failure !== undefined || this.#batchOf(rowKey) !== undefined)
@@ -425,7 +439,7 @@ export class Replica {
     return compareRowStamp(head, stamp) === 0 && !this.isFlushed(rowKey, head);
   }
 
-  /** Rows that are held and not known to be in storage, of which the keys begin so. */
+  /** Returns the rows under a key prefix that are not durable yet. */
   pendingRows(prefix: ByteString): [RowKey, Row][] {
     const rows = new Map([...(this.#underway?.rows ?? []), ...this.#writeBatch.rows]);
     return [...rows].filter(([rowKey]) => rowKey.startsWith(prefix));
@@ -440,21 +454,22 @@ export class Replica {
   }
 
   /**
-   * Raises the fence of a partition: rows stamped at or before `time` are taken from nobody but a replica
-   * that holds them. `waiter` is told when that is durable.
+   * Raises a partition's fence, and notifies `waiter` once it is durable. Rows at or before `time` are then
+   * accepted only from a replica that holds them.
    */
   raiseFence(partition: number, time: number, waiter: StoredWaiter): void {
     this.horizons.raiseFence(partition, time);
     const { slotFirst, slotEnd } = this.horizons.slotsOf(partition);
     for (let slot = slotFirst; slot < slotEnd; slot++) this.#marks.raiseTo(slot, time);
-    // Even if it was as high already: it may have been raised just now, and not be durable.
+    // Write it even if unchanged: an earlier raise may not be durable yet.
     this.note(this.horizons.noteKey(partition), this.horizons.noteOf(partition), waiter);
   }
 
   /**
-   * Raises the horizon of a partition: all its replicas proved equal up to `time`. Rows that died at or
-   * before it count as gone from now on; `cleanUp` takes them away.
-   * @param now the present as a timestamp, milliseconds; left out, rows of siblings that it covers are kept for now
+   * Raises a partition's horizon after all its replicas proved equal up to `time`. Rows that died at or
+   * before it count as gone, and `cleanUp` deletes them.
+   * @param now the current timestamp time, in milliseconds; if omitted, siblings rows behind the horizon are
+   *   kept for now
    */
   raiseHorizon(partition: number, time: number, waiter: StoredWaiter, now: number = Infinity): void {
     this.horizons.raiseHorizon(partition, time, now);
@@ -462,8 +477,8 @@ export class Replica {
   }
 
   /**
-   * Rows were lost here: no horizon is known any more, durably with the next batch, and damaged notes are gone. See
-   * `Horizons.forget`.
+   * Resets all horizons after data loss, and deletes damaged metadata records, with the next batch. See
+   * `Horizons.reset`.
    */
   forgetHorizons(): void {
     for (const key of this.#notesDamaged) this.#writeBatch.notes.push({ key, value: undefined });
@@ -475,22 +490,25 @@ export class Replica {
     this.#options.wake();
   }
 
-  /** Whether nothing shows of what is stored of a row: who takes it away changes nothing for a reader. */
+  /**
+   * Returns true if the stored row is missing, a tombstone or flushed, so that deleting it is invisible to
+   * readers.
+   */
   isDead(rowKey: RowKey): boolean {
     const row = peekStored(this.#options.storage, rowKey);
     if (row === undefined) return true;
     return row.length >= ROW_HEADER_BYTES && (isTombstone(row) || this.isFlushed(rowKey, row));
   }
 
-  /** Whether a row counts as gone: dead by a flush, or dead since before the horizon. */
+  /** Returns true if the row is flushed, or died before the horizon. */
   isGone(rowKey: RowKey, row: Row): boolean {
     return this.isFlushed(rowKey, row) || this.horizons.isPast(rowKeySlot(rowKey), row);
   }
 
   /**
-   * Deletes rows as they were read from storage, if nothing happened to them since: anti-entropy found
-   * that they were deleted elsewhere and their tombstones collected.
-   * @returns how many are deleted, with the next batch
+   * Deletes rows with the next batch, skipping any that changed since they were read. Used when anti-entropy
+   * finds that other replicas deleted them and collected the tombstones.
+   * @returns the number of rows deleted
    */
   dropRows(entries: readonly { key: RowKey; stamp: Stamp }[], waiter: StoredWaiter | undefined): number {
     let dropped = 0;
@@ -511,10 +529,10 @@ export class Replica {
   }
 
   /**
-   * Whether a row is a late one, older than the damaged row it would replace: this replica acknowledged
-   * the newer one, and must not go back and vote for the older. What repairs it is not older, or comes from
-   * a quorum (`replaceDamaged`). A new write is above its slot's mark and never gets here, so a damaged
-   * stamp keeps nobody from the key; only where marks are not known it has to be guessed.
+   * Returns true if `row` is older than the damaged row that it would replace. This replica acknowledged the
+   * newer one, and must not regress. A valid repair is either not older or comes from a quorum
+   * (`replaceDamaged`). New writes are above their slot's mark and never get here, so a corrupt timestamp
+   * cannot block the key; only when marks are unknown is a heuristic needed.
    */
   #isBehindDamaged(rowKey: RowKey, row: Row): boolean {
     const damaged = peekStored(this.#options.storage, rowKey);
@@ -524,26 +542,27 @@ export class Replica {
   }
 
   /**
-   * Mends a damaged row with what a read quorum of the other replicas holds (undefined: no row), where that
-   * meets every acknowledged write (R+W>N). Unlike `merge` it takes an older row over a damaged newer one,
-   * unless that is stamped about now: a write may be under way that counts on it. Does nothing if the
-   * stored row is not damaged.
-   * @param now the present as a timestamp, milliseconds; Infinity if no write can be under way (`src/node/recovery/row-repair.ts`)
-   * @returns whether the row is mended, with the next batch
+   * Repairs a damaged row with the version held by a read quorum of the other replicas (undefined: no row).
+   * That quorum must intersect every acknowledged write (R+W>N). Unlike `merge`, this replaces a damaged row
+   * with an older one, unless the damaged row is recent enough for an in-flight write to depend on it. Does
+   * nothing if the stored row is intact.
+   * @param now the current timestamp time, in milliseconds; Infinity if no write can be in flight
+   *   (`src/node/recovery/row-repair.ts`)
+   * @returns true if the next batch repairs the row
    */
   replaceDamaged(rowKey: RowKey, row: Row | undefined, now: number): boolean {
     if (this.#failure !== undefined || this.#isFull || this.#batchOf(rowKey) !== undefined) return false;
     const damaged = damagedStored(this.#options.storage, rowKey);
     if (damaged === undefined) return false;
     if (damaged.length >= ROW_HEADER_BYTES && Math.abs(rowTime(damaged) - now) < underwayMaxMs) {
-      // Of siblings the greater stamp need not know what the damaged row knew.
+      // A siblings row with a greater timestamp does not necessarily subsume the damaged one.
       if (row === undefined || isSiblingsRow(row) || compareRowStamps(damaged, row) > 0) return false;
     }
     if (row !== undefined && !this.isGone(rowKey, row)) {
       this.merge(rowKey, row, undefined, 'mend');
       return true;
     }
-    // What a flush stamp that may yet be forgotten declares dead is not deleted.
+    // Do not delete on the basis of a flush mark that is not durable yet.
     if (!this.#isFlushDurable) return false;
     this.rowsReplaced++;
     this.#writeBatch.notes.push({ key: rowKey, value: undefined });
@@ -555,7 +574,7 @@ export class Replica {
     return damagedStored(this.#options.storage, rowKey) !== undefined;
   }
 
-  /** Whether storage hangs and the write batches hold as much as they may. */
+  /** True if storage has fallen so far behind that the write batches are at their limit. */
   get #isFull(): boolean {
     return isBatchFull(this.#writeBatch, this.#underway);
   }
@@ -565,8 +584,8 @@ export class Replica {
   }
 
   /**
-   * Stores a note of the node itself (identity, reservations) with the next batch; undefined removes it.
-   * @param isSynced it is to survive a power loss even where rows need not
+   * Writes a metadata record (identity, reservations) with the next batch; an undefined value deletes it.
+   * @param isSynced fsync the batch regardless of the configured durability
    */
   note(key: ByteString, value: Uint8Array | undefined, waiter: StoredWaiter, isSynced = false): void {
     this.#writeBatch.notes.push({ key, value });
@@ -576,7 +595,8 @@ export class Replica {
   }
 
   /**
-   * Raises the flush mark of a database, or of all; `waiter` is told when it is durable. A lower stamp changes nothing.
+   * Raises the flush mark of one database, or of all, and notifies `waiter` once it is durable. A lower
+   * timestamp has no effect.
    */
   flushUpTo(stamp: Stamp, waiter: StoredWaiter | undefined, database?: number): void {
     if (this.flushes.raise(stamp, database)) {
@@ -592,20 +612,20 @@ export class Replica {
   }
 
   /**
-   * Cleans up rows as read from storage, if nothing happened to them since: those below the flush stamp are
-   * deleted, those expired before `expiredBefore` (wall time) keep only their stamp, as tombstones.
-   * @returns how many rows gave up space.
+   * Reclaims space from scanned rows that have not changed since. Deletes rows that are flushed or past the
+   * horizon, and replaces those that expired before `expiredBefore` (wall-clock time) with tombstones.
+   * @returns the number of rows deleted or replaced
    */
   cleanUp(entries: readonly { key: RowKey; value: Row }[], expiredBefore: number): number {
     let cleaned = 0;
     for (const { key, value } of entries) {
-      // What a flush stamp that may yet be forgotten declares dead is not deleted.
+      // Do not delete on the basis of a flush mark that is not durable yet.
       const dead =
         this.#isFlushDurable && this.isFlushed(key, value)
           ? true
           : this.horizons.isPast(rowKeySlot(key), value);
       if ((!dead && !isExpired(value, expiredBefore)) || this.#batchOf(key) !== undefined) continue;
-      // Since the page was read a newer row may have been stored: look again.
+      // A newer row may have been stored since the scan, so read it again.
       const held = peekStored(this.#options.storage, key);
       if (held === undefined || !isRowIntact(key, held) || compareRowStamps(held, value) !== 0) continue;
       if (!dead) this.#writeBatch.rows.set(key, tombstoneOf(key, value));
@@ -618,14 +638,14 @@ export class Replica {
     return cleaned;
   }
 
-  /** Sends the write batch to storage, unless one is under way. Call at the end of each turn. */
+  /** Submits the open write batch to storage, unless one is in flight. Call at the end of each iteration. */
   commit(): void {
     const writeBatch = this.#writeBatch;
     if (this.#underway !== undefined || isBatchEmpty(writeBatch)) return;
     this.#writeBatch = emptyBatch();
     this.#underway = writeBatch;
     if (this.#failure !== undefined) {
-      // Storage that lost data once is not believed again.
+      // Storage that has failed once is not trusted again.
       this.#committed(writeBatch, this.#failure);
       return;
     }
@@ -654,7 +674,7 @@ export class Replica {
 
   #committed(writeBatch: WriteBatch, error: CodedError | undefined): void {
     this.#underway = undefined;
-    // What was not stored after all is not there either.
+    // Tell the watchers that the batch's changes did not happen.
     if (error !== undefined) {
       this.#tellWatcher(writeBatch.notes);
       for (const rowKey of writeBatch.rows.keys())

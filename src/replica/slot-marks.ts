@@ -1,7 +1,8 @@
 /**
- * Slot marks: for each slot a clock reading above which no row of the slot is stamped here, durable or not.
- * A row above its slot's mark is newer than whatever is stored under its key and needs no look at it
- * (docs/internals/rows.md). Nearly all writes are. A mark may be too high, never too low.
+ * Per-slot high-water marks: a clock reading that no local row of the slot exceeds, durable or not.
+ *
+ * A row above its slot's mark is newer than anything stored under its key, so it is written without a lookup
+ * (docs/internals/rows.md). That covers nearly all writes. A mark may be too high, but never too low.
  */
 
 import type { HlcReading } from '../causality/hlc.ts';
@@ -15,18 +16,18 @@ export class SlotMarks {
   readonly #times: Float64Array = new Float64Array(SLOT_COUNT).fill(Number.POSITIVE_INFINITY);
   readonly #logicals: Uint16Array = new Uint16Array(SLOT_COUNT);
 
-  /** Sets all marks: no row in storage is above the reading. Before, every row is looked up. */
+  /** Initializes all marks to an upper bound on the stored rows. Until then, every row is looked up. */
   set(mark: HlcReading): void {
     this.#times.fill(mark.time);
     this.#logicals.fill(mark.logical);
   }
 
-  /** Whether the slot has a mark. Without one every row is looked up. */
+  /** Returns true if the slot has a mark. */
   isKnown(slot: number): boolean {
     return this.#times[slot] !== Number.POSITIVE_INFINITY;
   }
 
-  /** True, and the mark raised, if the row is stamped above all that the slot holds here. */
+  /** Raises the mark and returns true if the row is above it. */
   raise(slot: number, row: Row): boolean {
     const time = rowTime(row);
     const mark = this.#times[slot]!;
@@ -38,7 +39,7 @@ export class SlotMarks {
     return true;
   }
 
-  /** Rows up to `time` are to be looked at: those behind a fence have no short way past it. */
+  /** Forces a lookup for rows up to `time`, so that the fast path cannot bypass a fence. */
   raiseTo(slot: number, time: number): void {
     if (this.#times[slot]! > time) return;
     this.#times[slot] = time;

@@ -1,7 +1,4 @@
-/**
- * The bytes that storage holds under a key, as they are: for those who have to look at a row or a note that may be
- * damaged.
- */
+/** Raw reads from storage, for callers that must inspect a row or metadata record that may be damaged. */
 
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
@@ -9,7 +6,7 @@ import type { Storage } from '../ports/storage.ts';
 import type { RowKey } from '../rows/key.ts';
 import { isRowIntact } from '../rows/row.ts';
 
-/** The bytes held, unchecked; undefined for none, and when storage gives none for now. */
+/** Returns the stored bytes unverified, or undefined if they are missing or unreadable. */
 export function peekStored(storage: Storage, rowKey: RowKey): Uint8Array | undefined {
   try {
     return storage.get(rowKey);
@@ -19,7 +16,7 @@ export function peekStored(storage: Storage, rowKey: RowKey): Uint8Array | undef
   }
 }
 
-/** The same for `Storage.head`; undefined too where an engine has no such short cut. */
+/** Like `peekStored`, for `Storage.head`. Also returns undefined if the engine lacks that method. */
 export function peekHead(storage: Storage, rowKey: RowKey): Uint8Array | undefined {
   try {
     return storage.head?.(rowKey);
@@ -29,7 +26,7 @@ export function peekHead(storage: Storage, rowKey: RowKey): Uint8Array | undefin
   }
 }
 
-/** The bytes of a row that is damaged, none if the engine gives none; undefined if it is not damaged. */
+/** Returns the bytes of a damaged row (empty if unreadable), or undefined if the row is not damaged. */
 export function damagedStored(storage: Storage, rowKey: RowKey): Uint8Array | undefined {
   try {
     const row = storage.get(rowKey);
@@ -41,8 +38,8 @@ export function damagedStored(storage: Storage, rowKey: RowKey): Uint8Array | un
 }
 
 /**
- * A sealed note; undefined for none. Of one that the engine finds damaged no bytes are left: so it is for whoever unseals
- * it what any damaged note is, and does not keep the node from starting.
+ * Reads a checksummed metadata record. If the engine reports corruption, returns an empty array, which fails
+ * the caller's checksum like any other damage instead of preventing startup.
  */
 export function storedNote(storage: Storage, key: ByteString): Uint8Array | undefined {
   try {

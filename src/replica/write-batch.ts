@@ -1,30 +1,34 @@
 /**
- * The write batch of a turn: what is to be stored together, and who waits for it. See `replica.ts`.
+ * The write batch of an event-loop iteration: the changes to store atomically, and their waiters. See
+ * `replica.ts`.
  */
 
 import type { ByteString } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
 import type { StorageWrite } from '../ports/storage.ts';
 
-/** Bounds of a write batch: a storage that hangs must not make it grow for ever. Beyond, rows are refused. */
+/**
+ * Backpressure limits, so that stalled storage cannot make a batch grow without bound. Further rows are
+ * rejected.
+ */
 const batchBytesMax = 64 * 1024 * 1024;
 const batchWaitersMax = 200_000;
 
-/** Told when what it waited for is durable, or that it is not. */
+/** Notified when a write is durable or has failed. */
 export interface StoredWaiter {
   stored(error: CodedError | undefined): void;
 }
 
 export interface WriteBatch {
   rows: Map<ByteString, Uint8Array>;
-  /** Keyed notes (`notes.ts`); undefined deletes one. Made when the first is laid. */
+  /** Changes made through `notes.ts`, readable by key; undefined deletes. Allocated on first use. */
   keyed: Map<ByteString, Uint8Array | undefined> | undefined;
-  /** Notes of the node itself, and rows to delete (undefined). */
+  /** Writes that are not read back from the batch: node metadata and row deletions. */
   notes: StorageWrite[];
   waiters: StoredWaiter[];
-  /** Bytes of the rows laid on it, those that were replaced included. */
+  /** Bytes added to the batch, including rows that were replaced within it. */
   bytes: number;
-  /** Something on it must survive a power loss, whatever durability the rows have. */
+  /** The batch must be fsynced regardless of the configured durability. */
   isSynced: boolean;
 }
 
@@ -32,19 +36,22 @@ export function emptyBatch(): WriteBatch {
   return { rows: new Map(), keyed: undefined, notes: [], waiters: [], bytes: 0, isSynced: false };
 }
 
-/** Whether there is nothing on it, and nobody waits. */
+/** Returns true if the batch has no changes and no waiters. */
 export function isBatchEmpty(writeBatch: WriteBatch): boolean {
   const { waiters, rows, notes, keyed } = writeBatch;
   return waiters.length === 0 && rows.size === 0 && notes.length === 0 && keyed === undefined;
 }
 
-/** Whether the batch that fills, while another may be under way, holds as much as it may. */
+/** Returns true if the open batch has reached its limits. Waiters of the batch in flight count too. */
 export function isBatchFull(filling: WriteBatch, underway: WriteBatch | undefined): boolean {
   const waiters = filling.waiters.length + (underway?.waiters.length ?? 0);
   return filling.bytes > batchBytesMax || waiters > batchWaitersMax;
 }
 
-/** What goes to storage. Deletes first: a row written again this turn must survive its own clean-up. */
+/**
+ * Flattens the batch for storage. Deletions come first, so that a row rewritten in the same iteration
+ * survives its cleanup.
+ */
 export function batchOf(writeBatch: WriteBatch): StorageWrite[] {
   const batch: StorageWrite[] = writeBatch.notes;
   if (writeBatch.keyed !== undefined) for (const [key, value] of writeBatch.keyed) batch.push({ key, value });

@@ -1,4 +1,7 @@
-/** All that a collection shows as bytes, for another node: its kind, when it expires, and each value with its name and time. */
+/**
+ * Serializes a collection's visible contents for another node: its kind, its expiry, and each entry's name,
+ * expiry and value.
+ */
 
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { Collection } from './collection.ts';
@@ -16,7 +19,7 @@ export function bytesOfCollection(collection: Collection): Uint8Array {
   return writer.take();
 }
 
-/** Gives an empty collection what the bytes say. @throws CodedError as `Collection.set` */
+/** Deserializes into an empty collection. @throws CodedError as `Collection.set` */
 export function fillFrom(collection: Collection, bytes: Uint8Array): void {
   const reader = new ByteReader(bytes);
   collection.kindNew = reader.u8();

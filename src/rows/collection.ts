@@ -1,12 +1,13 @@
 /**
- * Collections: hashes, sets, sorted sets, lists and streams, as values with names under one key.
+ * Collections (hashes, sets, sorted sets, lists and streams), represented as named values under one key.
  *
- * Each value has the mark of the write that it came with, so two replicas merge as an observed-remove set does: what one side added
- * stays, what the other side removed of what it saw goes (`src/causality/version-set.ts`). What a name means is up to the commands:
- * a field, a member, a position, an id. Names are in byte order.
+ * Each value carries the event of the write that added it, so replicas merge as an observed-remove set:
+ * additions survive, and a removal affects only the values that it observed (`src/causality/version-set.ts`).
+ * The commands define what a name means: a field, member, position or id. Names are sorted in byte order.
  *
- * A small collection is one row, its head. Of a large one most lies in parts (`parts.ts`). Commands read and change a `Collection`;
- * `rowsOfChange` makes the rows of it. Until then changes can be taken back.
+ * A small collection is a single head row; a large one keeps most values in part rows (`parts.ts`). Commands
+ * read and modify a `Collection`, and `rowsOfChange` turns the changes into rows. Until then they can be
+ * rolled back.
  */
 
 import { unreachable } from '../base/assert.ts';
@@ -52,12 +53,12 @@ import { liveSet, type RowVersions, rowOfVersions, type Version } from './siblin
 
 export type { NamedValue } from './part.ts';
 
-/** Where a collection has to lie in one row, that has so many bytes; and so many has a value in any. */
+/** The size limit of a collection that must fit one row, and of a single value in any collection. */
 export const COLLECTION_BYTES_MAX: number = 4 * 1024 * 1024;
-/** A field, a member, a position: as a key. */
+/** The size limit of a field, member or position; the same as for a key. */
 const nameBytesMax = 65_000;
 
-/** A reading of the clock of who writes, and their actor: no two are the same, and those of an actor rise. */
+/** A writer's clock reading and actor. Unique, and increasing for each actor. */
 export interface WriterMark {
   readonly time: number;
   readonly logical: number;
@@ -71,11 +72,11 @@ const unpruned: Prune = (_, set) => set;
 const noMark = (): never => unreachable('who only looks at a collection gives no marks' as never);
 const noSeries: readonly ByteString[] = [];
 
-/** A change that can be taken back. */
+/** An entry of the undo log. */
 interface Step {
-  /** Left out for a change of the collection as a whole. */
+  /** Omitted for a change to the whole collection. */
   readonly name?: ByteString;
-  /** The entry that was there. */
+  /** The previous entry. */
   readonly before?: Entry | undefined;
   readonly isClear?: boolean;
   /** See `reaffirm`. */
@@ -84,19 +85,19 @@ interface Step {
 }
 
 export class Collection {
-  /** What becomes of a key that is not there, once a value is set. */
+  /** The kind that a missing key gets when its first value is set. */
   kindNew = 0;
-  /** When it expires then, by its policy: wall milliseconds; 0 never. */
+  /** The expiry that it then gets from its policy, in wall-clock milliseconds; 0 for none. */
   expireAtNew = 0;
-  /** The next mark of who changes it. Only where it can be changed. */
+  /** Returns the writer's next mark. Set only on writable collections. */
   mark: () => WriterMark = noMark;
-  /** Whether it may lie in several rows: not where a storage drops some of them by itself. */
+  /** Whether the collection may be split into part rows. False if storage evicts rows. */
   mayPart = false;
-  /** Whether `reaffirm` writes: only where somebody may remove a value at the same time. */
+  /** Whether `reaffirm` writes. Needed only where a concurrent removal is possible. */
   mayReaffirm = false;
-  /** Series that the head told of before the last change, and does not now: their parts can go. */
+  /** Series that the last change removed from the head row. Their parts can be deleted. */
   seriesLeft: readonly ByteString[] = noSeries;
-  /** The head that was written last has values of others, too, that are not shown here. */
+  /** The last head row written also contains other writers' values that this view lacks. */
   isBehind = false;
   #kind = 0;
   #expireAt = 0;
@@ -104,20 +105,20 @@ export class Collection {
   /** See `Lifetime.offsetMs`. */
   #offsetMs: number;
   #layout: Layout;
-  /** Names and values in the head, and what is to be written. */
+  /** Bytes of names and values that are in the head row or not written yet. */
   #bytes = 0;
-  /** Of that what was written since the last rows were made. */
+  /** Bytes changed since the last `rowsOfChange`. */
   #bytesChanged = 0;
   #steps: Step[] = [];
   #state: Uint8Array | undefined = undefined;
-  /** All that the set held when it was read is shown: nothing else, nothing dead. */
+  /** Every value in the version set that was read is a visible entry; none is dead or metadata. */
   #isAllShown: boolean;
-  /** What the head said to be dead in its parts when they were laid on. */
+  /** The head row's deletion and expiry bounds at the time the parts were loaded. */
   readonly #limits: string;
 
   readonly #partLimits: PartLimits;
 
-  /** @param set what a key holds. Values in parts are laid on later (`lay`) */
+  /** @param set the versions of the head row. Parts are loaded later (`loadPart`) */
   constructor(set: RowVersions, wall: number, flushedUpTo: Stamp, limits: PartLimits = PART_LIMITS) {
     this.#partLimits = limits;
     const { kind, expireAt, begunAt, offsetMs, siblings } = liveSet(set, wall, flushedUpTo);
@@ -138,7 +139,7 @@ export class Collection {
     for (const entry of this.#layout.head.entries) this.#bytes += bytesOfEntry(entry);
   }
 
-  /** `KIND_STRING` or the kind of the collection; 0 for no such key. */
+  /** `KIND_STRING`, the kind of the collection, or 0 if the key does not exist. */
   get kind(): number {
     return this.#kind;
   }
@@ -147,7 +148,7 @@ export class Collection {
     return this.#kind !== 0 && this.#kind !== KIND_STRING;
   }
 
-  /** It has parts that are not known here: only what it is as a whole can be seen and changed. */
+  /** True if the parts are not loaded, so only whole-collection operations are possible. */
   get isClosed(): boolean {
     return this.#layout.isClosed;
   }
@@ -156,7 +157,7 @@ export class Collection {
     return this.#layout.entries.byName.size;
   }
 
-  /** When all of it expires, wall milliseconds; 0 never. */
+  /** The expiry of the whole collection, in wall-clock milliseconds; 0 for none. */
   get expireAt(): number {
     return this.#expireAt;
   }
@@ -165,52 +166,52 @@ export class Collection {
     if (at !== this.#expireAt) this.#become(this.#kind, at);
   }
 
-  /** @throws CodedError where the row that it lies in cannot be read */
+  /** @throws CodedError if the row that holds the value cannot be read */
   get(name: ByteString): NamedValue | undefined {
     const entry = this.#layout.entries.get(name);
     return entry === undefined ? undefined : this.#layout.valueOf(entry);
   }
 
-  /** All names and their values, in byte order. @throws CodedError as `get` */
+  /** Returns all names and values in byte order. @throws CodedError as `get` */
   pairs(): [Uint8Array, Uint8Array][] {
     const layout = this.#layout;
     return layout.entries.byName.slice().map((entry) => [bytesOf(entry.name), layout.valueOf(entry).value]);
   }
 
-  /** All names, in byte order. */
+  /** Returns all names in byte order. */
   names(): ByteString[] {
     return this.namesBetween(0, this.size);
   }
 
-  /** The names from one place to another, the end left out. */
+  /** Returns the names with ranks in [`from`, `to`). */
   namesBetween(from: number, to: number): ByteString[] {
     return this.#layout.entries.byName.slice(from, to).map(({ name }) => name);
   }
 
-  /** The name at a place; below 0 it counts from the end. */
+  /** Returns the name at a rank; a negative rank counts from the end. */
   nameAt(place: number): ByteString | undefined {
     return this.#layout.entries.byName.at(place)?.name;
   }
 
-  /** Where a name stands among all, or would. */
+  /** Returns the rank that the name has, or would have if inserted. */
   placeOf(name: ByteString): number {
     const { entries } = this.#layout;
     return entries.byName.placeOf(entries.spotOf(name));
   }
 
-  /** The members of a sorted set by their scores. */
+  /** The members of a sorted set, ordered by score. */
   get byScore(): Ordered<Entry> {
     return this.#layout.entries.byScore;
   }
 
-  /** All names in the order of their hashes. */
+  /** All entries, ordered by the hash of their names. */
   get byHash(): Ordered<Entry> {
     return this.#layout.entries.byHash;
   }
 
   /**
-   * A key that is not there becomes a collection of the kind that `kindNew` says.
-   * @param origin of the value that was there, where only its time of expiry is another one
+   * Sets a value. A missing key becomes a collection of kind `kindNew`.
+   * @param origin the origin of the existing value, if only its expiry changes
    * @throws CodedError `pair-too-large`
    */
   set(name: ByteString, value: Uint8Array, expireAt = 0, origin?: HlcReading): void {
@@ -220,7 +221,7 @@ export class Collection {
     }
     if (this.#kind === 0) {
       this.#become(this.kindNew, this.expireAtNew);
-      // It may have been a sorted set before.
+      // The key may have been a sorted set before.
       this.#layout.entries.forgetOrders();
     }
     const before = this.#layout.entries.get(name);
@@ -238,13 +239,13 @@ export class Collection {
   }
 
   /**
-   * Writes a value that is there again, as it is: a remove that has not seen this does not take it. No reader sees a change.
+   * Rewrites an existing value unchanged, so that it survives a concurrent removal. Invisible to readers.
    * @throws CodedError as `get`
    */
   reaffirm(name: ByteString): void {
     if (!this.mayReaffirm) return;
     const before = this.#layout.entries.get(name);
-    // What lies in no row yet is written anyway.
+    // A value that is not in a row yet will be written anyway.
     if (before?.part === undefined) return;
     const { value, expireAt } = this.#layout.valueOf(before);
     const after: Entry = { name, value: { value, expireAt }, part: undefined };
@@ -252,7 +253,7 @@ export class Collection {
     this.#bytesChanged += bytesOfEntry(after);
   }
 
-  /** The last value takes the key with it. @returns whether it was there */
+  /** Deletes a value, and the key if it was the last one. Returns true if the value existed. */
   delete(name: ByteString): boolean {
     const before = this.#layout.entries.get(name);
     if (before === undefined) return false;
@@ -298,27 +299,27 @@ export class Collection {
     this.#bytes += this.#layout.bytesInHead(after) - this.#layout.bytesInHead(before);
   }
 
-  /** How many changes there were: for `rollBack`. */
+  /** The number of changes so far: a savepoint for `rollBack`. */
   get changes(): number {
     return this.#steps.length;
   }
 
-  /** Whether more than `reaffirm` was done since there were so many changes. */
+  /** Returns true if any change other than `reaffirm` was made since the savepoint. */
   differsSince(changes: number): boolean {
     return this.#steps.findLastIndex(({ isReaffirmed }) => isReaffirmed !== true) >= changes;
   }
 
-  /** Names and values, bytes. */
+  /** Total bytes of names and values. */
   get bytes(): number {
     return this.#bytes + (this.#layout.parts?.bytes ?? 0);
   }
 
-  /** Of that what the next rows will have, about. */
+  /** The approximate size of the next write, in bytes. */
   get bytesToWrite(): number {
     return this.#layout.parts === undefined ? this.#bytes : this.#bytesChanged;
   }
 
-  /** An empty array that equals nothing but itself, and is another one after each change. */
+  /** An identity token: an empty array that is replaced on every change. */
   get state(): Uint8Array {
     this.#state ??= new Uint8Array(0);
     return this.#state;
@@ -329,7 +330,7 @@ export class Collection {
     this.#state = undefined;
   }
 
-  /** Takes changes back, down to so many. */
+  /** Rolls back to a savepoint (see `changes`). */
   rollBack(changes: number): void {
     if (this.#steps.length > changes) this.#state = undefined;
     while (this.#steps.length > changes) this.#steps.pop()!.undo();
@@ -337,12 +338,12 @@ export class Collection {
   }
 
   /**
-   * The rows after these changes, by a write of which `event` is the mark; the head comes last. They cannot be taken back any more.
-   * @param seen what this was made from: of that the changes replace what they touched
-   * @param held what the writer holds of the head
-   * @param bases is given the stamps of the rows that parts are made from
-   * @param offsetMs the timestamp offset of the cluster
-   * @throws CodedError if a part is gone that was here
+   * Converts the pending changes into the rows of one write, head row last, and discards the undo log.
+   * @param seen the versions that this view was built from; the changes supersede those that they touched
+   * @param held the writer's current versions of the head row
+   * @param bases receives the timestamp of each part row that a new row is derived from
+   * @param offsetMs the cluster's timestamp offset
+   * @throws CodedError if a loaded part has disappeared
    */
   rowsOfChange(
     rowKey: RowKey,
@@ -372,10 +373,10 @@ export class Collection {
       for (const [part, entries] of parts.place(written, origins, event)) {
         const own = rowKey + part.element;
         const before = layout.versionsOf(part);
-        // Only of one with values is it sure that its row is the one that was laid on.
+        // Only a non-empty part is certain to have been loaded from this row.
         if (part.entries.length > 0) bases?.set(own, part.stamp);
         const next = entries.map((entry) => this.#sibling(entry, event));
-        // To look for each of its names among all would cost more than the rest of the write.
+        // Looking up each of the part's names in the index would cost more than the rest of the write.
         const stays: IsAlive = layout.knowsAll(part, before)
           ? ({ name = '' }) => !origins.has(name.slice(1))
           : keeps;
@@ -406,7 +407,10 @@ export class Collection {
     return rows;
   }
 
-  /** Whether it is one row before these changes and after them: then nobody keeps it in mind. @param seen what it was made from */
+  /**
+   * Returns true if the collection is a single row both before and after the changes, and so is not cached.
+   * @param seen the versions that this view was built from
+   */
   staysSmall(seen: RowVersions): boolean {
     if (this.hasParts || !this.#fitsHead) return false;
     return !seen.siblings.some(({ name = '' }) => isSeriesName(name));
@@ -416,18 +420,18 @@ export class Collection {
     return this.#bytes <= headBytesOf(this.#partLimits, this.#kind, this.size);
   }
 
-  /** The names that were changed, and the entry that each had. */
+  /** Returns the changed names, each with its original entry. */
   #origins(): Map<ByteString, Entry | undefined> {
     const origins = new Map<ByteString, Entry | undefined>();
     for (const { name, before, isClear } of this.#steps) {
       if (name !== undefined && !origins.has(name)) origins.set(name, before);
-      // The parts that they lay in are left behind as they are.
+      // The parts that held these entries are abandoned unchanged.
       if (isClear) for (const cleared of origins.keys()) origins.set(cleared, undefined);
     }
     return origins;
   }
 
-  /** Which values of the rows that are written stay: all that were not changed, and are there. */
+  /** Returns a predicate for the values that rewritten rows keep: those that are live and unchanged. */
   #keeper(origins: ReadonlyMap<ByteString, unknown>): IsAlive {
     const { entries, parts } = this.#layout;
     const letter = this.isCollection ? letterOf(this.#kind) : '';
@@ -458,8 +462,8 @@ export class Collection {
   }
 
   /**
-   * What is added to a living collection expires with it, although stamps may be ahead of the clock by which it was alive: its origin is
-   * then the last moment of that.
+   * Returns the origin for a value added to a live collection, so that it expires with the collection.
+   * Timestamps can run ahead of the wall clock, so the origin is capped at the collection's last live moment.
    */
   #originOf({ time }: WriteEvent): HlcReading | undefined {
     const endsAt = this.#expireAt + this.#offsetMs;
@@ -467,7 +471,7 @@ export class Collection {
     return { time: Math.max(endsAt - 1, this.#begunAt), logical: 0 };
   }
 
-  /** It was changed as a whole: made, emptied, or given another time. */
+  /** True if the whole collection changed: it was created, emptied, or given a new expiry. */
   get #isAnew(): boolean {
     return this.#steps.some(({ name }) => name === undefined);
   }
@@ -476,7 +480,7 @@ export class Collection {
     return { event, name, value: { kind: this.#kind, expireAt: 0, value, origin: this.#originOf(event) } };
   }
 
-  /** What the head says of its series, where it is news. */
+  /** Returns the series digests that changed, as head row entries. */
   #digests(seen: RowVersions, event: WriteEvent): Sibling<Version>[] {
     const said: Sibling<Version>[] = [];
     const { parts } = this.#layout;
@@ -489,15 +493,16 @@ export class Collection {
     return said;
   }
 
-  /** What the head says beside its values, where it is news. */
+  /** Returns the expiry and deletion markers that changed, as head row entries. */
   #asides(seen: RowVersions, event: WriteEvent): Sibling<Version>[] {
     const said: Sibling<Version>[] = [];
-    // Said anew where it was said before: who says it last is right.
+    // An existing expiry marker is always rewritten, because the latest one wins.
     const isTold = this.#expireAt !== 0 || seen.siblings.some(({ name }) => name === EXPIRY_NAME);
     const isAnew = this.#isAnew;
-    // After one that expired, of a key without values too: others may hand in more of that.
+    // After an expiry, write the marker even for an empty key: other replicas may still deliver expired
+    // values.
     if (isAnew && ((isTold && this.isCollection) || this.#begunAt !== 0)) {
-      // What is stamped later than the time of expiry outlives it, and stamps follow the clock that is furthest ahead.
+      // A value timestamped after the expiry time would outlive it, and timestamps follow the fastest clock.
       if (this.#expireAt !== 0) this.#expireAt = Math.max(this.#expireAt, event.time + 1 - this.#offsetMs);
       const lifetime = { expireAt: this.#expireAt, begunAt: this.#begunAt, offsetMs: this.#offsetMs };
       said.push(this.#said(EXPIRY_NAME, expiryValue(lifetime), event));
@@ -515,25 +520,25 @@ export class Collection {
     return said;
   }
 
-  // What lies in other rows, or is changed by others.
+  // True if the collection has part rows.
 
   get hasParts(): boolean {
     return this.#layout.parts !== undefined;
   }
 
-  /** The series that its parts belong to. */
+  /** The series that the parts belong to. */
   get series(): readonly ByteString[] {
     return [...(this.#layout.parts?.series.keys() ?? [])];
   }
 
-  /** @param rowOf gives the row of a part, by its element */
+  /** @param rowOf returns a part's row, given its element */
   readParts(rowOf: (element: ByteString) => Row | undefined): void {
     this.#layout.rowOf = rowOf;
-    // Members are put in order as they come: later it would take long.
+    // Index members by score as they load, because sorting them all later would be slow.
     if (this.#kind === KIND_SORTED_SET) this.#layout.entries.keepScores();
   }
 
-  /** A part is gone that was here, or cannot be read. */
+  /** True if a loaded part has disappeared or cannot be read. */
   get isLost(): boolean {
     return this.#layout.isLost;
   }
@@ -543,22 +548,22 @@ export class Collection {
     this.#layout.onLost = told;
   }
 
-  /** All parts are laid on: they are put in order, some at a time. @returns whether that is done */
+  /** Indexes the entries incrementally after all parts are loaded. Returns true when finished. */
   open(): boolean {
     return this.#layout.open();
   }
 
   /**
-   * Lays on the row of a part, as it is now.
-   * @param isAlive which of its values count (`isAliveInPart`)
+   * Loads the current row of a part.
+   * @param isAlive selects its live values (`isAliveInPart`)
    */
   lay(element: ByteString, row: Row | undefined, isAlive: IsAlive): void {
     if (this.#layout.parts !== undefined) this.#layout.lay(element, row, isAlive);
   }
 
   /**
-   * Time has passed, and the head may be another one, that somebody else wrote.
-   * @returns false if what it says of its parts is not what was said before: they are to be laid on anew
+   * Refreshes the view for the current time and head row, which another writer may have changed.
+   * @returns false if the head row describes its parts differently now, so they must be reloaded
    */
   renew(set: RowVersions, wall: number, flushedUpTo: Stamp): boolean {
     const layout = this.#layout;
@@ -576,14 +581,14 @@ export class Collection {
     return true;
   }
 
-  /** Fields whose time has come go. */
+  /** Removes expired fields. */
   expire(wall: number): void {
     this.#layout.expire(wall);
-    // The last one takes the key with it; and yet others may come, from those who did not see it go.
+    // The key disappears with its last field, but concurrent writers may still add others.
     this.#kind = this.size === 0 ? 0 : this.#layout.kind;
   }
 
-  /** Whether the parts that are laid on are those that a head tells of. */
+  /** Returns true if the loaded parts match the digests in the head row. */
   hasAll(set: RowVersions, wall: number, flushedUpTo: Stamp): boolean {
     const { kind, siblings } = liveSet(set, wall, flushedUpTo);
     const own = this.#layout.parts?.series;
