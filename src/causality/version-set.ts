@@ -1,31 +1,30 @@
 /**
- * Version sets: the values of one key that nobody has overwritten yet, and a summary of all that were
- * (dotted version vector sets: Preguiça, Baquero, Almeida, Fonte, Gonçalves, "Brief Announcement: Efficient
- * Causality Tracking in Distributed Storage Systems With Dotted Version Vectors", PODC 2012; Riak's `dvvset`).
+ * Dotted version vector sets: the values of a key that have not been overwritten, plus a summary of those
+ * that have (Preguiça, Baquero, Almeida, Fonte, Gonçalves, "Brief Announcement: Efficient Causality Tracking
+ * in Distributed Storage Systems With Dotted Version Vectors", PODC 2012; Riak's `dvvset`).
  *
- * Each value (a *sibling*) carries a *dot*: its writer and that writer's counter. The *version vector* has one entry
- * a writer, the last of its writes that this set ever held. On a merge, a sibling that only one set holds was
- * overwritten if the vector of the other covers its dot, and stays dead; if it does not cover it, the sibling is new
- * there. A writer hands in the vector it has read (the *context*): siblings that it covers are replaced, the others
- * stay beside the new value.
+ * Each value (a *sibling*) carries a *dot*: its writer and that writer's counter. The *version vector* has
+ * one entry per writer: the latest of its writes that the set has ever held. In a merge, a sibling present in
+ * only one set is dropped if the other set's vector covers its dot, and kept otherwise. A write supplies the
+ * vector that its client read (the *context*), and replaces exactly the siblings that this covers.
  *
- * This holds only if a writer's set contains or covers all its earlier writes of the key. A writer that may have
- * forgotten one must write under a new actor (`src/node/shared/sibling-composer.ts`).
+ * This is correct only if a writer's set contains or covers all of its earlier writes to the key. A writer
+ * that may have lost one must switch to a new actor (`src/node/shared/sibling-composer.ts`).
  *
- * A key may also have been written under `last-write-wins`, before its policy was changed or by a request that says
- * so. Such writes are one *register*: the greatest of them is a sibling like any other, except that it replaces all
- * that was written before it by the clock, as such writes do.
+ * Three extensions:
+ * - A key may also have `last-write-wins` writes, from an earlier policy or a per-request override. They form
+ *   one *register*. Its latest write acts as a sibling, but also supersedes everything with an earlier
+ *   timestamp.
+ * - The values of a collection are named siblings (`src/rows/collection.ts`). Writing a name replaces only
+ *   the observed values of that name. One write can create many values, so a value is identified by dot and
+ *   name.
+ * - Writers come and go, so a vector may have a *horizon*: one entry that covers all writes before a time,
+ *   from any writer. Entries that it subsumes are pruned.
  *
- * The values of a collection are siblings with names (`src/rows/collection.ts`): who writes one name replaces what they saw of that
- * name alone. One write may make many, so a value is known by its dot and its name.
- *
- * Writers come and go, so a vector may have a *horizon*: one entry that covers all writes before a time, whoever made them. Entries
- * that say no more than it are dropped.
- *
- * `merge` is a least upper bound: commutative, associative, idempotent.
+ * `mergeSets` is a least upper bound: commutative, associative and idempotent.
  */
 
-/** A write: its dot (actor, counter), unique for ever, and its clock reading. Readings of an actor go upwards. */
+/** A write: its globally unique dot (actor, counter) and its clock reading. An actor's readings increase. */
 export interface WriteEvent {
   readonly time: number;
   readonly logical: number;
@@ -33,33 +32,33 @@ export interface WriteEvent {
   readonly counter: number;
 }
 
-/** A value that nobody has overwritten. */
+/** A value that has not been overwritten. */
 export interface Sibling<V> {
   readonly event: WriteEvent;
-  /** Which value of a collection it is; a plain value has no name. */
+  /** The value's name within a collection; absent for a plain value. */
   readonly name?: string;
   readonly value: V;
 }
 
-/** The greatest last-write-wins write. `sibling` is undefined once that was a delete or is overwritten. */
+/** The latest last-write-wins write. `value` is undefined if that was a delete or has been overwritten. */
 export interface Register<V> {
   readonly event: WriteEvent;
-  /** Of a delete by expiry: when; else 0. Milliseconds. */
+  /** The expiry time in milliseconds, if the value was deleted by expiry; otherwise 0. */
   readonly expireAt: number;
   readonly value: V | undefined;
 }
 
-/** What a reader has seen: the newest write of each actor, by actor upwards, and of the register. */
+/** What a reader has seen: the latest write of each actor, sorted by actor, and of the register. */
 export interface CausalContext {
   readonly vector: readonly WriteEvent[];
   readonly register: WriteEvent | undefined;
 }
 
 export interface VersionSet<V> {
-  /** By actor, upwards. None of them is before the register by the clock. */
+  /** Sorted by actor. No entry is older than the register. */
   readonly vector: readonly WriteEvent[];
   readonly register: Register<V> | undefined;
-  /** By name, actor and counter, upwards. */
+  /** Sorted by name, actor and counter. */
   readonly siblings: readonly Sibling<V>[];
 }
 
@@ -69,7 +68,7 @@ export function emptySet<V>(): VersionSet<V> {
   return { vector: [], register: undefined, siblings: [] };
 }
 
-/** Order of writes by their clocks: time, logical counter, actor, counter. The order of row stamps. */
+/** Orders writes as row timestamps do: by time, logical counter, actor and counter. */
 export function compareEvents(a: WriteEvent, b: WriteEvent): number {
   return a.time - b.time || a.logical - b.logical || a.actor - b.actor || a.counter - b.counter;
 }
@@ -78,7 +77,7 @@ function compareDots(a: WriteEvent, b: WriteEvent): number {
   return a.actor - b.actor || a.counter - b.counter;
 }
 
-/** The order of siblings in their set; 0: the same one. */
+/** Orders siblings within a set; 0 means the same sibling. */
 export function compareSiblings(a: Sibling<unknown>, b: Sibling<unknown>): number {
   const one = a.name ?? '';
   const other = b.name ?? '';
@@ -86,16 +85,19 @@ export function compareSiblings(a: Sibling<unknown>, b: Sibling<unknown>): numbe
   return compareDots(a.event, b.event);
 }
 
-/** The entry of a horizon has this actor, which is above all that are drawn; its counter is its time. */
+/** The reserved actor of the horizon entry, above all real actors. The entry's counter equals its time. */
 export const ACTOR_OF_HORIZON = 0xffff_ffff_ffff;
 
-/** The time before which a vector covers all writes; 0 if it has no horizon. */
+/** Returns the time before which the vector covers all writes, or 0 if it has no horizon. */
 function horizonOf(vector: readonly WriteEvent[]): number {
   const last = vector.at(-1);
   return last?.actor === ACTOR_OF_HORIZON ? last.time : 0;
 }
 
-/** A vector without the entries that its horizon covers. Those of `siblings` stay: a row names their actors by them. */
+/**
+ * Drops the entries that the vector's horizon covers. Actors of `siblings` stay, because the row encoding
+ * refers to their entries.
+ */
 export function prunedByHorizon(
   vector: readonly WriteEvent[],
   siblings: readonly Sibling<unknown>[],
@@ -108,8 +110,8 @@ export function prunedByHorizon(
 }
 
 /**
- * The set with a horizon, if that makes its vector shorter; else itself.
- * @param time the set holds every write before it that nobody has overwritten, and knows of a later one
+ * Adds a horizon to the set if that shortens its vector; otherwise returns the set unchanged.
+ * @param time the set must hold every surviving write before this time, and know of a later write
  */
 export function withHorizon<V>(set: VersionSet<V>, time: number): VersionSet<V> {
   const horizon = { actor: ACTOR_OF_HORIZON, counter: time, time, logical: 0 };
@@ -117,7 +119,7 @@ export function withHorizon<V>(set: VersionSet<V>, time: number): VersionSet<V> 
   return vector.length < set.vector.length ? { ...set, vector } : set;
 }
 
-/** Whether a vector has the write, a later one of its actor, or a horizon after it. */
+/** Returns true if the vector contains the write, a later write of its actor, or a later horizon. */
 export function covers(vector: readonly WriteEvent[], event: WriteEvent): boolean {
   const entry = entryOf(vector, event.actor);
   return (entry !== undefined && entry.counter >= event.counter) || event.time < horizonOf(vector);
@@ -127,7 +129,7 @@ export function entryOf(vector: readonly WriteEvent[], actor: number): WriteEven
   return vector.find((entry) => entry.actor === actor);
 }
 
-/** The later of two vectors, actor by actor. */
+/** Returns the pointwise maximum of two vectors. */
 export function mergeVectors(a: readonly WriteEvent[], b: readonly WriteEvent[]): readonly WriteEvent[] {
   const merged: WriteEvent[] = [];
   let i = 0;
@@ -154,14 +156,14 @@ function mergeRegisters<V>(a: Register<V> | undefined, b: Register<V> | undefine
   if (a === undefined || b === undefined) return a ?? b;
   const order = compareEvents(a.event, b.event);
   if (order !== 0) return order > 0 ? a : b;
-  // One write, known in two states: overwritten is more than there, and of that by what, the later time.
+  // The same write in two states: overwritten wins over live, and then the later expiry time wins.
   if (a.value !== undefined || b.value !== undefined) return a.value === undefined ? a : b;
   return a.expireAt >= b.expireAt ? a : b;
 }
 
 /**
- * The entries of a vector that say anything beside a register: what is before it by the clock is dead by it, whoever
- * wrote it. Without this, whether a merge keeps such entries would depend on the order of merges.
+ * Drops vector entries older than the register, which supersedes them regardless of writer. Otherwise their
+ * presence would depend on the merge order.
  */
 function prunedBy<V>(
   vector: readonly WriteEvent[],
@@ -172,7 +174,7 @@ function prunedBy<V>(
   return vector.some(isDead) ? vector.filter((entry) => !isDead(entry)) : vector;
 }
 
-/** The least upper bound of two sets. */
+/** Returns the least upper bound of two sets. */
 export function mergeSets<V>(a: VersionSet<V>, b: VersionSet<V>): VersionSet<V> {
   const register = mergeRegisters(a.register, b.register);
   const siblings: Sibling<V>[] = [];
@@ -181,7 +183,7 @@ export function mergeSets<V>(a: VersionSet<V>, b: VersionSet<V>): VersionSet<V> 
     const sibling = order > 0 ? b.siblings[j]! : a.siblings[i]!;
     if (order <= 0) i++;
     if (order >= 0) j++;
-    // Of one that only one set holds the other knows that it was overwritten, or nothing.
+    // A sibling in only one set is either overwritten in the other or unknown to it.
     const isGone = order !== 0 && covers(order < 0 ? b.vector : a.vector, sibling.event);
     const isDead = register !== undefined && compareEvents(sibling.event, register.event) < 0;
     if (!isGone && !isDead) siblings.push(sibling);
@@ -190,7 +192,7 @@ export function mergeSets<V>(a: VersionSet<V>, b: VersionSet<V>): VersionSet<V> 
   return { vector: prunedByHorizon(vector, siblings), register, siblings };
 }
 
-/** Whether two sets hold the same values and know of the same writes. */
+/** Returns true if both sets hold the same values and cover the same writes. */
 export function isSameSet(a: VersionSet<unknown>, b: VersionSet<unknown>): boolean {
   if (a.vector.length !== b.vector.length || a.siblings.length !== b.siblings.length) return false;
   if (a.register !== b.register) return false;
@@ -200,21 +202,20 @@ export function isSameSet(a: VersionSet<unknown>, b: VersionSet<unknown>): boole
   );
 }
 
-/** Which of two comes first; one that is missing comes last. */
+/** Like `compareSiblings`, with a missing sibling sorting last. */
 function orderAt(a: Sibling<unknown> | undefined, b: Sibling<unknown> | undefined): number {
   if (a === undefined) return 1;
   return b === undefined ? -1 : compareSiblings(a, b);
 }
 
-/** All that a reader of the set has seen. */
+/** Returns the causal context of a read of the set. */
 export function contextOf<V>(set: VersionSet<V>): CausalContext {
   return { vector: set.vector, register: set.register?.event };
 }
 
 /**
- * A write by `event` of somebody who had seen `context`: what they saw goes, what they did not see stays beside it.
- * The event must be new: not covered by the set's vector, and later by the clock than its register and `context`.
- *
+ * Applies a write made with `context`: siblings that the context covers are replaced, and concurrent ones
+ * stay. The event must be new: not covered by the set's vector, and later than its register and `context`.
  * @param value undefined for a delete
  */
 export function writeInto<V>(
@@ -239,10 +240,9 @@ export function writeInto<V>(
 }
 
 /**
- * A write by `event` of named values, by somebody who had seen `seen`: of that they keep what `keeps` says, and what they did not see
- * stays. The event must be new, as for `writeInto`.
- *
- * @param written in the order of siblings
+ * Applies a write of named values by a writer that had read `seen`. Siblings in `seen` survive only if
+ * `keeps` accepts them; concurrent ones always do. The event must be new, as for `writeInto`.
+ * @param written in sibling order
  */
 export function changeIn<V>(
   set: VersionSet<V>,
@@ -274,7 +274,7 @@ export function changeIn<V>(
   };
 }
 
-/** The set without the values that `isDead` says are dead: they stay covered, so they do not come back. */
+/** Removes the values that `isDead` selects. The vector still covers them, so a merge cannot revive them. */
 export function withoutDead<V>(
   set: VersionSet<V>,
   isDead: (event: WriteEvent, value: V, name: string | undefined) => boolean,
@@ -288,7 +288,7 @@ export function withoutDead<V>(
   return { vector: prunedByHorizon(set.vector, siblings), register, siblings };
 }
 
-/** The values, the register's included, newest first by their clocks. */
+/** Returns all values, including the register's, newest first. */
 export function versionsOf<V>(set: VersionSet<V>): Sibling<V>[] {
   const versions = [...set.siblings];
   const { register } = set;

@@ -1,6 +1,6 @@
 /**
- * The accounts of the tree: how many rows there are, how many bytes count, and how many of each file. Each row that is flushed
- * finds out what it replaces, so they are exact but for what is not flushed yet.
+ * Live-data accounting during a job: row counts, total live bytes, and live bytes per value log file. Each
+ * flushed row looks up the row that it replaces, so the numbers are exact except for unflushed writes.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -14,7 +14,7 @@ export class Balance {
   #liveBytes: number;
   #liveTableBytes: number;
   readonly #counts: PrefixCounts;
-  /** Bytes that count, by value file. */
+  /** Live bytes per value log file. */
   readonly #live: Map<number, number>;
 
   constructor(before: TreeInfo) {
@@ -25,7 +25,7 @@ export class Balance {
     this.#live = new Map(before.valueFiles.map(({ number, liveBytes }) => [number, liveBytes]));
   }
 
-  /** A row does not count any more. */
+  /** Accounts for a row that has been superseded. */
   drop(key: ByteString, row: TableRow): void {
     if (row.isDeleted) return;
     const bytes = key.length + row.valueLength;
@@ -35,7 +35,7 @@ export class Balance {
     if (row.isApart) this.#add(row.place.file, -bytes);
   }
 
-  /** A row is there, and counts. @param file number of the file its value is in, if it is apart */
+  /** Accounts for a new live row. @param file the value log file that holds its value, if separated */
   add(key: ByteString, valueLength: number, tableBytes: number, counted: number, file?: number): void {
     const bytes = key.length + valueLength;
     this.#liveBytes += bytes;
@@ -44,7 +44,7 @@ export class Balance {
     if (file !== undefined) this.#add(file, bytes);
   }
 
-  /** The tree with these accounts, the new value files, and the tables as a run that is newer than all there are. */
+  /** Returns the next tree state: these totals, the new value log files, and `tables` as the newest run. */
   treeWith(tables: readonly TableInfo[], valueFiles: readonly ValueFileInfo[]): TreeInfo {
     const before = this.#before;
     return {
@@ -69,7 +69,7 @@ export class Balance {
   }
 
   #add(file: number, bytes: number): void {
-    // Of a file that is lost nothing is known.
+    // A lost file has no entry, so clamp at zero.
     this.#live.set(file, Math.max(0, this.#liveIn(file) + bytes));
   }
 }

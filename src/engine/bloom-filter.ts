@@ -1,13 +1,13 @@
 /**
- * Bloom filters (Burton Bloom, 1970) of which each key touches one cache line only: 10 bits a key, 6 of them set within a line of
- * 512. About one in 80 keys that are not there seems to be.
+ * Cache-line-blocked Bloom filters (Burton Bloom, 1970): 10 bits per key, with 6 probes inside one 512-bit
+ * line. The false positive rate is about 1 in 80.
  */
 
 const lineBytes = 64;
 const bitsEach = 10;
 const probes = 6;
 
-/** The filter of keys with these hashes. */
+/** Builds a filter from key hashes. */
 export function filterOf(hashes: readonly number[]): Uint8Array {
   const filter = emptyFilter(hashes.length);
   fillFilter(filter, hashes, 0, hashes.length);
@@ -18,7 +18,7 @@ export function emptyFilter(keys: number): Uint8Array {
   return new Uint8Array(Math.max(1, Math.ceil((keys * bitsEach) / (lineBytes * 8))) * lineBytes);
 }
 
-/** Puts in some of the hashes, from `start` to below `end`. */
+/** Adds the hashes at indexes [`start`, `end`). */
 export function fillFilter(filter: Uint8Array, hashes: readonly number[], start: number, end: number): void {
   const lines = filter.length / lineBytes;
   for (let index = start; index < end; index++) {
@@ -30,7 +30,7 @@ export function fillFilter(filter: Uint8Array, hashes: readonly number[], start:
   }
 }
 
-/** False if no key with this hash was put in. */
+/** Returns false if the hash is definitely absent. */
 export function mayHold(filter: Uint8Array, hash: number): boolean {
   const line = lineOf(hash, filter.length / lineBytes);
   let bits = Math.imul(hash, 0x9e3779b1);
@@ -41,7 +41,7 @@ export function mayHold(filter: Uint8Array, hash: number): boolean {
   return true;
 }
 
-/** Where the line of a key begins: the hash as a share of all lines. */
+/** Returns the byte offset of the hash's cache line, by scaling the hash to the number of lines. */
 function lineOf(hash: number, lines: number): number {
   return Math.floor((hash / 0x1_0000_0000) * lines) * lineBytes;
 }

@@ -1,32 +1,33 @@
 /**
- * A bounded cache in two generations. What is put in or used goes to the young one; when that holds half of what is allowed, it
- * becomes the old one, and what was left in the old one is forgotten. So what was used lately stays, for the cost of a Map and
- * no list to keep in order.
+ * A bounded two-generation cache, which approximates LRU without a linked list. Inserts and hits go to the
+ * young generation. When that reaches half the capacity, it becomes the old generation, and the previous old
+ * one is dropped.
  */
 
-/** Memory of an entry beside what it holds: an estimate. */
+/** Estimated memory overhead per entry. */
 const entryBytes = 150;
 
 let filesOpened = 0;
 
-/** A number to which places up to 2^26 are added to name parts of a file in a cache: another for each opened file. */
+/** Returns a unique base for a file's cache keys. Callers add an offset below 2^26. */
 export function cacheBaseOfFile(): number {
   return ++filesOpened * 2 ** 26;
 }
 
 /**
- * Hashes of what was asked for lately: each takes the place of an earlier one. To keep something costs as much as to read it once more
- * from the memory of the system, so it is for nothing if many things are asked for at random: only what is asked for again is kept.
+ * A cache admission filter: a direct-mapped table of recently requested hashes. Caching an item costs as much
+ * as rereading it from the page cache, which is wasted under random access, so only repeated requests are
+ * admitted.
  */
 export class AskedLately {
   readonly #hashes: Int32Array;
 
-  /** @param count how many are remembered, about */
+  /** @param count the approximate number of hashes to remember */
   constructor(count: number) {
     this.#hashes = new Int32Array(2 ** Math.floor(Math.log2(1 + count)));
   }
 
-  /** Whether it was asked for lately; from now on it was. @param hash of 32 bits */
+  /** Records an access, and returns true if the 32-bit hash was seen recently. */
   isAgain(hash: number): boolean {
     const at = hash & (this.#hashes.length - 1);
     if (this.#hashes[at] === (hash | 0)) return true;
@@ -53,7 +54,7 @@ export class Cache<K, V> {
   #youngBytes = 0;
   #oldBytes = 0;
 
-  /** @param bytesEach of what is put in, about */
+  /** @param bytesPerEntry the typical size of an entry */
   constructor(bytesMax: number, bytesEach: number) {
     this.#halfMax = bytesMax / 2;
     this.asked = new AskedLately(bytesMax / bytesEach);
@@ -73,7 +74,7 @@ export class Cache<K, V> {
     return old.value;
   }
 
-  /** @param bytes what the value takes in memory; one that takes an eighth of the cache or more is not kept */
+  /** @param bytes the value's size in memory. Values of an eighth of the capacity or more are not cached */
   put(key: K, value: V, bytes: number): void {
     this.delete(key);
     if (bytes < this.#halfMax / 4) this.#add(key, { value, bytes: bytes + entryBytes });

@@ -1,4 +1,6 @@
-/** Writes rows in key order: their larger values to a file of packed blocks, the rows to key tables. */
+/**
+ * Writes sorted rows: large values to a value log file of compressed blocks (`cold-N`), and keys to SSTables.
+ */
 
 import { type ByteString, ByteWriter } from '../base/bytes.ts';
 import type { Balance } from './balance.ts';
@@ -16,20 +18,20 @@ const blockBytes = 16 * 1024;
 
 export interface ColdRow {
   readonly key: ByteString;
-  /** Copied, if it is large. Undefined if the key is deleted. */
+  /** Undefined for a deletion. A large value is copied. */
   readonly value: Uint8Array | undefined;
   readonly counted: number;
 }
 
-/** A row of the block that is being filled. */
+/** A row whose value block has not been written yet. */
 interface WaitingRow extends ColdRow {
-  /** Where the value lies in the block, or -1: it is small. */
+  /** The value's offset in the block, or -1 if it is inlined. */
   readonly at: number;
 }
 
 export interface ColdFiles {
   readonly tables: readonly TableInfo[];
-  /** None if no value was large enough to lie apart. */
+  /** Empty if all values were inlined. */
   readonly valueFiles: readonly ValueFileInfo[];
 }
 
@@ -42,7 +44,7 @@ export class ColdWriter {
   readonly #block = new ByteWriter(2 * blockBytes);
   #waiting: WaitingRow[] = [];
   #waitingBytes = 0;
-  /** Bytes of the rows whose values are in the file. */
+  /** Key and value bytes of the rows stored in the value log file. */
   #rowBytes = 0;
 
   constructor(files: FileMaker, compression: Compression, balance: Balance, tableBytes: number) {
@@ -68,13 +70,13 @@ export class ColdWriter {
     if (this.#waitingBytes >= blockBytes) yield* this.#endBlock();
   }
 
-  /** Hands to the disk what has gathered. */
+  /** Writes out buffered data. */
   *drain(): Job {
     if (this.#values !== undefined) yield* this.#values.drain();
     yield* this.#rows.drain();
   }
 
-  /** Makes the content of the files durable. */
+  /** Completes the files and fsyncs their contents. */
   *finish(): Job<ColdFiles> {
     yield* this.#endBlock();
     const output = this.#values;
@@ -86,7 +88,7 @@ export class ColdWriter {
     return { tables, valueFiles: [info] };
   }
 
-  /** Ends a block of values, and adds all rows that waited for it. */
+  /** Writes the current value block, then adds its rows to the SSTable. */
   *#endBlock(): Job {
     const rows = this.#waiting;
     this.#waiting = [];
@@ -102,7 +104,9 @@ export class ColdWriter {
     if (value !== undefined) this.#balance.add(key, value.length, bytes, counted, place?.file);
   }
 
-  /** Writes the large values, packed if that saves an eighth. @returns where they lie, if there are any */
+  /**
+   * Writes the buffered values, compressed if that saves an eighth. Returns their location, if there are any.
+   */
   #writeBlock(): Omit<ValuePlace, 'check'> | undefined {
     const bytes = this.#block.view();
     if (bytes.length === 0) return undefined;
@@ -113,7 +117,7 @@ export class ColdWriter {
     const frame = isWorthIt
       ? output.add(FRAME_KIND.values, bytes.length, packed)
       : output.add(FRAME_KIND.values, 0, bytes);
-    // The views of its rows are good until the next one is added.
+    // Views of the block's rows stay valid until the next row is added.
     this.#block.clear();
     return { file: output.number, at: frame.at, frameBytes: frame.bytes };
   }

@@ -1,11 +1,11 @@
 /**
- * What is merged and cleaned, and when.
+ * Decides when to run compaction and value-log garbage collection (GC), and on what.
  *
- * Merging keeps the runs few: a window of the newest runs is merged when there are four or more of which none is larger than all
- * newer ones together. A row is so merged once each time the rows newer than it have become as many as those with it. Small merges go
- * before large ones that are under way.
+ * Compaction is size-tiered and bounds the number of sorted runs. It picks four or more of the newest runs
+ * when none is larger than all newer ones together, so a row is rewritten once each time the data newer than
+ * it grows to the size of its run. Small compactions preempt a large one in progress.
  *
- * Cleaning keeps the space within a target: what counts, half as much again, and four logs.
+ * Value-log GC bounds disk use to 1.5 times the live bytes plus four WAL files.
  */
 
 import type { MergeWindow } from './compaction.ts';
@@ -14,19 +14,22 @@ import type { Run } from './run.ts';
 import type { ValueFile } from './value-file.ts';
 import type { Work } from './worker-port.ts';
 
-/** What counts of a run when it is said which are merged. */
+/** The properties of a run that the compaction picker needs. */
 export type MergeRun = Pick<Run, 'bytes' | 'from'>;
 
 const windowMin = 4;
-/** More runs than this are merged before anything else. */
+/** With more runs than this, compaction takes priority over value-log GC. */
 export const runsMax = 32;
-/** A file with less than this share to gain is not worth moving the rest. */
+/** A file with a smaller fraction of garbage is not worth rewriting. */
 const deadShareMin = 0.1;
 const victimsMax = 16;
-/** Their keys are in memory while they are cleaned: so many times what they may fill. */
+/**
+ * Limits the victims' total size to this multiple of the output size, because GC holds all their keys in
+ * memory.
+ */
 const victimShareMax = 4;
 
-/** The newest runs of which a part is merged already. */
+/** Returns the newest runs that are partly compacted, if any. */
 function mergeBegun(runs: readonly MergeRun[]): MergeWindow | undefined {
   const first = runs.findIndex(({ from }) => from !== '');
   if (first < 0) return undefined;
@@ -35,13 +38,13 @@ function mergeBegun(runs: readonly MergeRun[]): MergeWindow | undefined {
   return { first, count };
 }
 
-/** The runs to merge next. */
+/** Returns the runs to compact next, if any. */
 export function nextMerge(runs: readonly MergeRun[]): MergeWindow | undefined {
   const begun = mergeBegun(runs);
   return mergeWindow(runs.slice(0, begun?.first).map(({ bytes }) => bytes)) ?? begun;
 }
 
-/** @param sizes bytes of the runs, newest first */
+/** @param sizes the size of each run in bytes, newest first */
 function mergeWindow(sizes: readonly number[]): MergeWindow | undefined {
   let count = 0;
   let sum = 0;
@@ -51,20 +54,23 @@ function mergeWindow(sizes: readonly number[]): MergeWindow | undefined {
 }
 
 /**
- * Bytes on disk at which cleaning begins, and at which writes wait for it. There must be room for a log between them: a job
- * frees nothing before it ends. What a job writes meanwhile comes on top: up to two logs.
+ * Returns the disk usage at which value-log GC starts, and at which writes stall. They are about one WAL file
+ * apart, because a job frees nothing until it ends. A running job's output, up to two WAL files, comes on
+ * top.
  */
 export function spaceTargets(liveBytes: number, logBytes: number): { clean: number; wait: number } {
   return { clean: liveBytes * 1.42 + 0.8 * logBytes, wait: liveBytes * 1.5 + 1.8 * logBytes };
 }
 
 /**
- * A store with more live bytes than so many logs is a large one: a value stays there for long before it is replaced, so flushes write
- * values in the order of their keys. Else who goes through a part of the keys would read each value from another place of the disk.
+ * A store is *large* when its live bytes exceed this many WAL files. Values are then long-lived, so a
+ * memtable flush rewrites them in key order; otherwise a range scan would need a random read per value.
  */
 export const largeLogs = 8;
 
-/** What frees most space: cleaning, or a merge if it is key tables in which most is dead. */
+/**
+ * Returns the job that reclaims the most space: value-log GC, or a compaction if most garbage is in SSTables.
+ */
 export function nextCleaning(tree: Tree, logBytes: number): Work | undefined {
   const { state } = tree;
   const { inTables, inValues } = tree.bytesDead;
@@ -76,13 +82,13 @@ export function nextCleaning(tree: Tree, logBytes: number): Work | undefined {
   return victims.length > 0 ? { kind: 'clean', victims } : undefined;
 }
 
-/** The files to clean together: those with the most to gain, up to as many as fill a file again. */
+/** Picks the value log files to collect: those with the least live data, until that fills one output file. */
 function victimsOf(
   { valueFiles }: TreeState,
   excluded: ReadonlySet<number>,
   bytesMax: number,
 ): readonly ValueFile[] {
-  // What counts of a log takes less once it is packed, so of two files with as much to gain the log comes first.
+  // Live data of a former WAL file shrinks when compressed, so on equal garbage it is preferred.
   const liveShareOf = ({ info }: ValueFile): number => info.liveBytes / info.bytes;
   const candidates = [...valueFiles.values()]
     .filter((file) => !excluded.has(file.info.number) && file.deadBytes / file.info.bytes > deadShareMin)

@@ -1,11 +1,13 @@
 /**
- * Merging: runs that follow each other become one; of rows with the same key the newest stays. Values that lie apart are not touched.
+ * Compaction: merges adjacent sorted runs into one, keeping the newest row of each key. Separated values are
+ * not moved.
  *
- * It goes table by table: each that is full is put in force, and the runs it came from count only from its last key on. So other
- * jobs can go between, a restart loses little, and no more than a table lies there twice.
+ * It is incremental. Each output SSTable is installed when it is full, and the input runs then count only
+ * from the next key on (`from`). Other jobs can run in between, a restart loses little work, and at most one
+ * SSTable is stored twice.
  *
- * So runs being merged are those that count from the same key on, and right behind them is what they have become so far. Newer runs
- * may be merged meanwhile: a merge of large ones takes long, and the new ones would be too many when it ends.
+ * A compaction in progress is therefore a group of runs with the same `from`, directly followed by the output
+ * so far. Newer runs may be compacted meanwhile, or too many would pile up during a long compaction.
  */
 
 import { nextCursor } from './cursor.ts';
@@ -21,7 +23,7 @@ export interface MergeWindow {
 
 const rowsEach = 64;
 
-/** Makes the next table of a merge. */
+/** Runs one step of a compaction, which writes one SSTable. */
 export function* merge(context: JobContext, { first, count }: MergeWindow): Job<TreeInfo> {
   const { tree, files, tableBytes } = context;
   const { runs } = tree;
@@ -36,7 +38,7 @@ export function* merge(context: JobContext, { first, count }: MergeWindow): Job<
   let rows = 0;
   let next = nextCursor(cursors, 'forward');
   while (next !== undefined && (writer === undefined || writer.bytes < tableBytes)) {
-    // Where nothing older is, nothing has to be hidden.
+    // A deletion marker can be dropped if there is no older run.
     if (!next.row.isDeleted || older.length > 0) {
       writer ??= new TableWriter(files);
       writer.copy(next.key!, next.row);

@@ -1,18 +1,19 @@
-/** Cursors over sorted keys, and how several are gone through as one. */
+/** Cursors over sorted keys, and the k-way merge of several cursors. */
 
 import type { ByteString } from '../base/bytes.ts';
 
 export type Direction = 'forward' | 'backward';
 
 export interface Cursor {
-  /** Where it stands; undefined behind the last key of its direction. */
+  /** The current key; undefined once the cursor is exhausted. */
   readonly key: ByteString | undefined;
   next(): void;
 }
 
 /**
- * The cursor whose key comes next; of equal keys the first one's, and the others are moved on past it. So the newest rows
- * hide older ones if cursors are in order of age, newest first. The caller moves the chosen cursor on. Undefined at the end.
+ * Returns the cursor with the next key, or undefined at the end; the caller advances it. On equal keys the
+ * first cursor wins and the others are advanced, so with cursors ordered newest first, newer rows shadow
+ * older ones.
  */
 export function nextCursor<C extends Cursor>(cursors: readonly C[], direction: Direction): C | undefined {
   let best: C | undefined;

@@ -1,4 +1,7 @@
-/** The main thread's side of flushing, merging and cleaning: gives the worker a task, follows its reports, and puts the result in force. */
+/**
+ * The main thread's side of background jobs (memtable flush, compaction, value-log GC): sends the worker a
+ * task, handles its reports, and installs the result.
+ */
 
 import { assert } from '../base/assert.ts';
 import { CodedError } from '../base/errors.ts';
@@ -11,18 +14,18 @@ import type { Ending, JobWorker, Task, Work } from './worker-port.ts';
 export interface DispatcherOptions {
   readonly tree: Tree;
   readonly worker: JobWorker;
-  /** A table that is longer is followed by a new one. */
+  /** The target size of an SSTable. */
   readonly tableBytes: number;
-  /** With more live bytes the store is a large one. */
+  /** Live bytes above which the store counts as large; see `largeStoreWalFiles`. */
   readonly largeBytes: number;
-  /** See `Pace.done`. */
+  /** See `WriteThrottle.recordProgress`. */
   readonly onProgress: (cost: number, hasMore: boolean) => void;
 }
 
 export class Dispatcher {
-  /** By all jobs. */
+  /** Bytes written by all jobs. */
   bytesWritten = 0;
-  /** Files of a job may be there that are not in force. */
+  /** True if a job may have left files that were not installed. */
   hasUnfinished = false;
   readonly #options: DispatcherOptions;
   #state: 'running' | 'stopping' | 'stopped' = 'running';
@@ -32,28 +35,28 @@ export class Dispatcher {
     this.#options = options;
   }
 
-  /** Merges or cleans. */
+  /** Runs a compaction step or a value-log GC. */
   *run(work: Work): Job {
     yield* this.#finish(yield* this.#ask(work));
   }
 
-  /** Flushes a log that is durable. @param inForce called when its rows are in the tree */
+  /** Flushes the memtable of a durable WAL file. @param onInstalled called once its rows are in the tree */
   *flush({ end, memtable }: LogInMemory, inForce: () => void): Job {
     const { tree, largeBytes } = this.#options;
     const work = { kind: 'flush', end, isLarge: tree.state.liveBytes > largeBytes } as const;
     let ending = yield* this.#ask(work);
-    // The rows in memory are still right.
+    // The memtable is still intact, so flush from memory.
     if (ending.kind === 'log-damaged') ending = yield* this.#ask({ ...work, rows: logRowsOf(memtable) });
     yield* this.#finish(ending, inForce);
   }
 
-  /** Removes the files of a job that did not finish. */
+  /** Deletes the output of an unfinished job. */
   *discard(): Job {
     yield* this.#options.tree.discard();
     this.hasUnfinished = false;
   }
 
-  /** Ends the worker, and the task it has where that stands. */
+  /** Stops the worker, aborting its task. */
   stop(): void {
     if (this.#state !== 'running') return;
     this.#state = 'stopping';
@@ -63,7 +66,7 @@ export class Dispatcher {
     });
   }
 
-  /** Calls `done` once the worker has ended, and the files are nobody's. */
+  /** Calls `done` once the worker has stopped and no longer uses any file. */
   whenStopped(done: () => void): void {
     if (this.#state === 'stopped') done();
     else this.#onStopped = done;
@@ -83,7 +86,7 @@ export class Dispatcher {
         } else {
           ending = report;
           done();
-          // A thread that died has not said that it works no more.
+          // A thread that died has not reported that it is idle.
           onProgress(0, false);
         }
       });
@@ -102,7 +105,7 @@ export class Dispatcher {
     const { tree } = this.#options;
     assert(ending.kind !== 'log-damaged', 'a log is not read whose rows were given');
     if (ending.kind === 'failed') throw new CodedError(ending.code, 'unknown', ending.message);
-    // The work is still due, and so is begun again.
+    // The work is still due, so it will be scheduled again.
     if (ending.kind === 'abandoned') return;
     for (const number of ending.damagedFiles) tree.damagedFiles.add(number);
     yield* tree.install(ending.tree, inForce);

@@ -1,9 +1,10 @@
 /**
- * The file `durable`: which store this is, and the number of the last commit that is known to be durable. If the logs are later
- * found to end before it, something was lost.
+ * The file `durable`: the store id and the number of the last commit known to be durable. If recovery finds
+ * that the WAL ends earlier, data was lost.
  *
- * It is written after the sync of the commit it names, and synced about once a second: it may lag, it is never ahead. After each sync
- * it goes to the other of two places, so one of them is always durable.
+ * It is written after the fsync of the commit that it names, and fsynced itself about once a second, so it
+ * may lag but is never ahead. It has two copies and switches between them after each fsync, so one is always
+ * durable.
  */
 
 import { readU32, writeU32 } from '../base/bytes.ts';
@@ -16,17 +17,17 @@ const frameLength = 24;
 const salt = saltOf(0, 2);
 
 export class DurableNumber {
-  /** What was found; undefined in a new file, or if neither place can be read. */
+  /** The contents at open; undefined if the file is new or both copies are unreadable. */
   readonly found: { readonly store: number; readonly commit: number } | undefined;
   readonly file: DiskFile;
   readonly #payload = new Uint8Array(4);
   #place = 0;
-  /** A write or a sync is under way. */
+  /** A write or fsync is in flight. */
   #isBusy = false;
-  /** The place in use holds a whole note. */
+  /** The current copy has been written completely. */
   #isWritten = false;
 
-  /** Opens the file, or makes it. */
+  /** Opens or creates the file. */
   constructor(disk: Disk) {
     this.file = disk.list().includes(DURABLE_NAME) ? disk.open(DURABLE_NAME) : disk.create(DURABLE_NAME);
     for (const place of [0, 1]) {
@@ -37,7 +38,7 @@ export class DurableNumber {
     }
   }
 
-  /** Fills both places of a new file. */
+  /** Initializes both copies of a new file. */
   begin(store: number, commit: number): void {
     writeU32(this.#payload, 0, store);
     const bytes = new Uint8Array(placeDistance + frameLength);
@@ -45,7 +46,7 @@ export class DurableNumber {
     this.#write(0, bytes);
   }
 
-  /** Notes that all commits up to `commit` are durable; left out if the last note is still being written or synced. */
+  /** Records that all commits up to `commit` are durable. Skipped while a write or fsync is in flight. */
   write(store: number, commit: number): void {
     if (this.#isBusy) return;
     writeU32(this.#payload, 0, store);
@@ -59,14 +60,14 @@ export class DurableNumber {
 
   #write(at: number, bytes: Uint8Array): void {
     this.#isBusy = true;
-    // Without space it lags; what else is wrong with the disk is found out by the logs.
+    // If the disk is full, the watermark just lags. Other disk errors surface through the WAL.
     this.file.write(at, bytes, (error) => {
       this.#isBusy = false;
       this.#isWritten = error === undefined;
     });
   }
 
-  /** Makes the last note durable. */
+  /** Fsyncs the last value written. */
   sync(done: DiskDone): void {
     if (this.#isBusy || !this.#isWritten) {
       this.file.sync(done);

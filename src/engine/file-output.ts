@@ -1,4 +1,4 @@
-/** A new file that is written frame by frame, in large pieces. */
+/** Engine file names, and buffered, frame-by-frame writing of new files. */
 
 import { ByteWriter } from '../base/bytes.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
@@ -13,30 +13,30 @@ export function fileName(type: FileType, number: number): string {
   return `${type}-${number}`;
 }
 
-/** Undefined for what is no numbered file of the engine. */
+/** Returns undefined if the name is not that of a numbered engine file. */
 export function parseFileName(name: string): { type: FileType; number: number } | undefined {
   const match = /^(log|keys|cold)-(\d{1,15})$/.exec(name);
   return match === null ? undefined : { type: match[1] as FileType, number: Number(match[2]) };
 }
 
 /**
- * Logs have odd numbers and the files of jobs even ones, so that two threads can make files without asking each other.
- * @returns the first number for a file of that type from `least` on
+ * Returns the first file number for this type that is at least `least`. WAL files are odd and job output is
+ * even, so both threads can create files without coordinating.
  */
 export function fileNumberFrom(least: number, type: FileType): number {
   return least % 2 === (type === 'log' ? 1 : 0) ? least : least + 1;
 }
 
-/** Makes the files of one job. */
+/** Creates the output files of one job. */
 export class FileMaker {
   readonly store: number;
-  /** Bytes that were written to them. */
+  /** Bytes written to those files. */
   bytesWritten = 0;
   readonly #disk: Disk;
   readonly #files: DiskFile[] = [];
   #least: number;
 
-  /** @param least no file of a job has this number, or a greater one */
+  /** @param least a number above that of every existing job file */
   constructor(disk: Disk, store: number, least: number) {
     this.#disk = disk;
     this.store = store;
@@ -61,12 +61,12 @@ export class FileOutput {
   readonly number: number;
   readonly file: DiskFile;
   readonly salt: number;
-  /** Bytes of the frames so far. */
+  /** Bytes appended so far, including buffered ones. */
   size = 0;
   readonly #maker: FileMaker;
   readonly #waiting = new ByteWriter();
 
-  /** @throws CodedError if the file cannot be made */
+  /** @throws CodedError if the file cannot be created */
   constructor(maker: FileMaker, type: FileType) {
     const { number, file } = maker.makeFile(type);
     this.#maker = maker;
@@ -75,7 +75,7 @@ export class FileOutput {
     this.salt = saltOf(maker.store, number);
   }
 
-  /** Appends a frame. @returns where it lies */
+  /** Appends a frame, and returns its offset and size. */
   add(kind: FrameKind, number: number, payload: Uint8Array): { at: number; bytes: number } {
     const bytes = frameBytes(payload.length);
     const out = this.#waiting;
@@ -88,7 +88,7 @@ export class FileOutput {
     return { at, bytes };
   }
 
-  /** Hands what has gathered to the disk, if it is enough to be worth a call. */
+  /** Writes out the buffer if it holds at least `bytesMin`. */
   *drain(bytesMin: number = pieceBytes): Job {
     const out = this.#waiting;
     if (out.length < bytesMin || out.length === 0) return;
@@ -98,7 +98,7 @@ export class FileOutput {
     yield 20;
   }
 
-  /** Writes the rest and makes the content durable; the name is not yet. */
+  /** Writes the rest and fsyncs the file, but not the directory. */
   *finish(): Job {
     yield* this.drain(1);
     yield (done) => this.file.sync(done);

@@ -1,6 +1,7 @@
 /**
- * Flushing: the rows of a log that is full go to key tables, and the log becomes a file of values, if larger ones are in it. In a
- * large store it does not: there values stay for long, so they are written once more, packed and in the order of their keys.
+ * Memtable flush: writes the rows of a full WAL file to SSTables. Large values stay in place, and the WAL
+ * file becomes a value log file. In a large store, where values are long-lived, they are instead rewritten
+ * compressed and in key order.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -21,11 +22,11 @@ export interface FlushInput {
   readonly memtable: Memtable;
   readonly end: LogEnd;
   readonly isCounted: IsCounted;
-  /** The store is a large one. */
+  /** Rewrite large values instead of leaving them in the WAL file. */
   readonly isLarge: boolean;
 }
 
-/** A piece of work ends with so many rows, or when it had to read so many blocks. */
+/** The job yields after this many rows, or block reads. */
 const rowsEach = 16;
 const readsEach = 4;
 
@@ -44,7 +45,7 @@ export function* flush(
     const { key, row, value } = cursor;
     const old = find(key);
     if (old !== undefined) balance.drop(key, old);
-    // What hides nothing is left out.
+    // Drop a deletion marker that shadows nothing.
     if (value !== undefined || old?.isDeleted === false) {
       const counted = value !== undefined && isCounted(key, value) ? 1 : 0;
       if (cold !== undefined) yield* cold.add({ key, value, counted });

@@ -1,18 +1,19 @@
 /**
- * Frames: every file of the engine is a sequence of them, so there is one way to check bytes and one rule for damage.
+ * Frames: every engine file is a sequence of them, so all files share one integrity check and one way of
+ * handling damage.
  *
- * A frame begins at a multiple of 8 with a head of 20 bytes, big-endian:
+ * A frame starts at a multiple of 8 with a 20-byte big-endian header:
  *
- * | at | bytes | |
+ * | offset | bytes | field |
  * |---|---|---|
- * | 0 | 4 | marker: a hash of the store, the file and the place |
- * | 4 | 4 | CRC-32 of all that follows, begun with the marker |
- * | 8 | 4 | length of the payload |
+ * | 0 | 4 | marker: a hash of the store id, file number and offset |
+ * | 4 | 4 | CRC-32 of the rest of the frame, seeded with the marker |
+ * | 8 | 4 | payload length |
  * | 12 | 6 | a number whose meaning depends on the kind |
  * | 18 | 2 | kind |
  *
- * The marker tells a frame from what the disk held there before, which may be a frame of another file, and lets a reader
- * find the next whole frame behind a damaged one.
+ * The marker distinguishes a frame from stale disk contents, including frames of other files, and lets a
+ * reader resynchronize after a damaged frame.
  */
 
 import { readU32, readU48, writeU32, writeU48 } from '../base/bytes.ts';
@@ -22,29 +23,31 @@ import type { DiskFile } from '../ports/disk.ts';
 
 export const FRAME_HEAD_BYTES = 20;
 
-/** What a frame holds, and what its number means. */
+/** Frame kinds. Each comment gives the payload, then the meaning of the header's number. */
 export const FRAME_KIND = {
-  /** How the log before this one ended; the number of the first commit here. */
+  /** Where the previous WAL file ended; the number of this file's first commit. */
   logHead: 1,
-  /** Rows written together; their commit number. */
+  /** Rows written atomically; the commit number. */
   commit: 2,
-  /** Rows of a key table; how many. */
+  /** An SSTable data block; its row count. */
   block: 3,
-  /** Where the blocks of a key table are; how many rows they hold. */
+  /** An SSTable's block index; the table's row count. */
   index: 4,
-  /** The Bloom filter of a key table. */
+  /** An SSTable's Bloom filter. */
   filter: 5,
-  /** Values in the order of their keys; their length unpacked, or 0 if they are not packed. */
+  /** A block of values in key order; its uncompressed length, or 0 if it is not compressed. */
   values: 6,
-  /** What the store consists of; its version. */
+  /** The manifest; its version. */
   manifest: 7,
-  /** The store; the number of the last commit known to be durable. */
+  /** The store id; the number of the last commit known to be durable. */
   durable: 8,
 } as const;
 
 export type FrameKind = (typeof FRAME_KIND)[keyof typeof FRAME_KIND];
 
-/** What makes the markers of a file its own. Files that are read to learn which store it is use store 0. */
+/**
+ * Returns the salt that makes a file's markers unique. Files read before the store id is known use store 0.
+ */
 export function saltOf(store: number, file: number): number {
   const hash = Math.imul(store ^ Math.imul(file ^ (file >>> 15), 0x85ebca6b), 0xc2b2ae35);
   return hash ^ (hash >>> 16);
@@ -56,9 +59,9 @@ function markerOf(salt: number, at: number): number {
   return (hash ^ (hash >>> 13)) >>> 0;
 }
 
-/** Bytes a frame takes in its file. */
+/** Returns the size of a frame on disk, including header and padding. */
 export function frameBytes(payloadLength: number): number {
-  // Not by bits: a damaged length may not fit in 31 of them.
+  // Avoid bitwise operators: a corrupt length may not fit in 31 bits.
   return Math.ceil((FRAME_HEAD_BYTES + payloadLength) / 8) * 8;
 }
 
@@ -66,18 +69,18 @@ function crcOf(bytes: Uint8Array, start: number, length: number, marker: number)
   return crc32(new Uint8Array(bytes.buffer, bytes.byteOffset + start + 8, length + 12), marker);
 }
 
-/** What the head of a frame tells, and what its checksum depends on. */
+/** The inputs of a frame's header and checksum. */
 export interface FramePlace {
   readonly salt: number;
-  /** Where the frame will lie in its file. */
+  /** The frame's offset in its file. */
   readonly at: number;
   readonly kind: FrameKind;
   readonly number: number;
 }
 
 /**
- * Makes a frame of the payload that lies in `bytes` 20 bytes behind `start`; room up to `frameBytes` is filled with zeros.
- * @returns the bytes it takes
+ * Writes the header and zero padding around a payload that is already at `start + 20` in `bytes`.
+ * @returns the size of the frame
  */
 export function sealFrame(
   bytes: Uint8Array,
@@ -97,7 +100,7 @@ export function sealFrame(
   return total;
 }
 
-/** A frame of its own that holds `payload`. */
+/** Returns a new frame that holds `payload`. */
 export function frameOf(payload: Uint8Array, place: FramePlace): Uint8Array {
   const bytes = new Uint8Array(frameBytes(payload.length));
   bytes.set(payload, FRAME_HEAD_BYTES);
@@ -106,7 +109,7 @@ export function frameOf(payload: Uint8Array, place: FramePlace): Uint8Array {
 }
 
 export interface Frame {
-  /** Where it begins and ends in its file. */
+  /** The frame's start and end offsets in its file. */
   readonly at: number;
   readonly end: number;
   readonly kind: number;
@@ -114,7 +117,10 @@ export interface Frame {
   readonly payload: Uint8Array;
 }
 
-/** The frame in `bytes[start..end)` that lies at `at` in its file; undefined if there is none, or not all of it. */
+/**
+ * Parses the frame in `bytes[start..end)`, whose file offset is `at`. Returns undefined if it is invalid or
+ * incomplete.
+ */
 export function openFrame(
   bytes: Uint8Array,
   start: number,
@@ -126,7 +132,7 @@ export function openFrame(
   const marker = markerOf(salt, at);
   if (readU32(bytes, start) !== marker) return undefined;
   const length = readU32(bytes, start + 8);
-  // With what it was filled up with: of a write that found no space no frame is whole.
+  // Require the padding too, so that a write cut short by a full disk never yields a valid frame.
   if (frameBytes(length) > end - start) return undefined;
   if (readU32(bytes, start + 4) !== crcOf(bytes, start, length, marker)) return undefined;
   const payload = new Uint8Array(bytes.buffer, bytes.byteOffset + start + FRAME_HEAD_BYTES, length);
@@ -140,8 +146,8 @@ export function openFrame(
 }
 
 /**
- * Reads one frame of known size; undefined if it is damaged.
- * @param into memory for it, of that size
+ * Reads a frame of known size. Returns undefined if it is damaged.
+ * @param into a buffer of that size
  */
 export function readFrame(
   file: DiskFile,
@@ -160,14 +166,14 @@ export function readFrame(
 }
 
 const windowBytes = 1024 * 1024;
-/** Where the device cannot read, what is beside it is read in pieces of this size. */
+/** After a device read error, the range is retried in chunks of this size to salvage the rest. */
 export const PIECE_BYTES_MIN = 512;
 
-/** Goes through the frames of a file in order, and over damage to the next whole one. */
+/** Iterates over the frames of a file, skipping damaged regions. */
 export class FrameWalk {
-  /** Where the last whole frame ended. */
+  /** The end offset of the last intact frame. */
   end: number;
-  /** Stretches between whole frames that could not be read. */
+  /** The number of damaged regions skipped. */
   gaps = 0;
   readonly #file: DiskFile;
   readonly #salt: number;
@@ -183,7 +189,7 @@ export class FrameWalk {
     this.end = from;
   }
 
-  /** The next frame; its payload is good until the next call. Undefined behind the last whole one. */
+  /** Returns the next intact frame, or undefined at the end. Its payload is valid until the next call. */
   next(): Frame | undefined {
     const frame = this.#frameAt(this.end);
     if (frame !== undefined) {
@@ -230,7 +236,7 @@ export class FrameWalk {
   }
 }
 
-/** False, and zeros, if the device cannot read all of it. */
+/** Reads a range. On a device read error, fills it with zeros and returns false. */
 export function readPart(file: DiskFile, at: number, into: Uint8Array): boolean {
   try {
     into.fill(0, file.read(at, into));

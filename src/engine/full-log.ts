@@ -1,7 +1,7 @@
 /**
- * The rows of a full log, for the worker that flushes it. It reads the file, which the system still has in memory: a copy of the
- * memtable would stop the main thread for milliseconds, and memory that threads share is freed only when all have collected
- * their garbage.
+ * Rebuilds the memtable of a full WAL file for the worker that flushes it. The worker rereads the file from
+ * the page cache, because copying the memtable would block the main thread for milliseconds, and shared
+ * memory is freed only after both threads have collected garbage.
  */
 
 import { byteString, bytesOf } from '../base/bytes.ts';
@@ -14,13 +14,13 @@ import { Memtable } from './memtable.ts';
 import type { LogRow } from './worker-port.ts';
 
 const pieceBytes = 256 * 1024;
-/** Cost of reading so many bytes, or of checking them. */
+/** Bytes read or checksummed per unit of job cost. */
 const bytesPerCost = 2048;
 
 /**
- * Reads a log, and checks each commit.
- * @param memory where it goes; at least as long
- * @returns undefined if it is damaged
+ * Reads a WAL file into a memtable, verifying every commit.
+ * @param memory a buffer at least as long as the file
+ * @returns undefined if the file is damaged
  */
 export function* readFullLog(
   file: DiskFile,
@@ -54,7 +54,7 @@ export function* readFullLog(
   return memtable;
 }
 
-/** The rows of a memtable as plain data, for a log whose file is damaged. */
+/** Exports a memtable as plain data, to flush it when its WAL file is damaged. */
 export function logRowsOf(memtable: Memtable): LogRow[] {
   return Array.from({ length: memtable.size }, (_, row) => ({
     key: memtable.keyOf(row),
@@ -63,7 +63,7 @@ export function logRowsOf(memtable: Memtable): LogRow[] {
   }));
 }
 
-/** The memtable that `logRowsOf` was given. */
+/** The inverse of `logRowsOf`. */
 export function memtableOf(rows: readonly LogRow[], store: number, end: LogEnd): Memtable {
   const memtable = emptyMemtable(store, end);
   for (const { key, value, at } of rows) {
@@ -75,7 +75,7 @@ export function memtableOf(rows: readonly LogRow[], store: number, end: LogEnd):
   return memtable;
 }
 
-/** The number of the store is random, and no client knows it. */
+/** The store id is random and unknown to clients, so it can seed the hash. */
 function emptyMemtable(store: number, { log }: LogEnd): Memtable {
   return new Memtable(log, new KeyWords(store, log));
 }

@@ -1,4 +1,6 @@
-/** What flushing, merging and cleaning work with. They read the tree and make new files, and change nothing that is there. */
+/**
+ * The inputs of a background job. Jobs read the tree and create new files; they never modify existing ones.
+ */
 
 import type { FileMaker } from './file-output.ts';
 import type { TreeInfo } from './manifest.ts';
@@ -9,10 +11,10 @@ import type { Compression } from './value-file.ts';
 export interface JobContext {
   readonly tree: TreeInfo;
   readonly tables: OpenTables;
-  /** Of these tables. */
+  /** The host of `tables`. */
   readonly host: TableHost;
   readonly files: FileMaker;
   readonly compression: Compression;
-  /** A table that is longer is followed by a new one. */
+  /** The target size of an SSTable. */
   readonly tableBytes: number;
 }

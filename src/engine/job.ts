@@ -1,28 +1,31 @@
 /**
- * Jobs: work beside the requests (flushing, merging, cleaning) in small pieces. A job is a generator that says after each piece
- * what it cost, or hands over something to wait for. So it can share a thread with requests, or report on its way from a thread of
- * its own, and a simulation can stop it anywhere.
+ * Cooperative background jobs (memtable flush, compaction, value-log GC). A job is a generator that yields
+ * either the cost of the step that it just did, or an I/O operation to wait for. It can therefore share a
+ * thread with requests, report progress from its own thread, and be stopped at any point by the simulation.
  */
 
 import type { CodedError } from '../base/errors.ts';
 import type { DiskDone } from '../ports/disk.ts';
 
-/** Starts something, and is told its end. */
+/** Starts an asynchronous operation, and calls `done` when it ends. */
 export type Wait = (done: DiskDone) => void;
 
-/** Gives the cost of each piece, in rows or about microseconds, or what to wait for. An error of a wait is thrown into it. */
+/**
+ * Yields the cost of each step (rows, or roughly microseconds) or a `Wait`. A failed wait is thrown into the
+ * job.
+ */
 export type Job<Result = void> = Generator<number | Wait, Result, void>;
 
-/** Cost of reading a block or a value from a file. */
+/** The cost of reading a block or a value from a file. */
 export const READ_COST = 8;
 
-/** A turn ends after so many milliseconds whatever its work was to cost: the disk may be slow to read. */
+/** A time slice ends after this many milliseconds regardless of cost, because disk reads may be slow. */
 const turnMsMax = 2;
 
 export class JobRunner {
   readonly #next: () => Job | undefined;
   readonly #failed: (error: unknown) => void;
-  /** Called when what was waited for is there. */
+  /** Called when a wait has completed. */
   readonly #ready: () => void;
   readonly #clock: () => number;
   #job: Job | undefined;
@@ -31,9 +34,9 @@ export class JobRunner {
   #error: CodedError | undefined;
 
   /**
-   * @param next the job to do after one has ended
-   * @param failed a job threw this, and has ended
-   * @param clock tells milliseconds; if left out, only the cost of the work ends a turn
+   * @param next returns the next job, if any
+   * @param failed called with the error that ended a job
+   * @param clock returns milliseconds; if omitted, only cost limits a time slice
    */
   constructor(
     next: () => Job | undefined,
@@ -48,8 +51,8 @@ export class JobRunner {
   }
 
   /**
-   * Works until `budget` is used up or the turn has taken long enough, or there is nothing to do but to wait.
-   * @returns the cost of what was done, and whether there is more to do now
+   * Runs jobs until the budget or the time slice is used up, a job waits, or there is none left.
+   * @returns the cost spent, and whether more work can be done now
    */
   step(budget: number): { cost: number; hasMore: boolean } {
     if (this.#isRunning) return { cost: 0, hasMore: false };
@@ -66,7 +69,7 @@ export class JobRunner {
     return { cost, hasMore: !this.#isWaiting && !isIdle };
   }
 
-  /** Ends the job that is under way, if any, where it stands. */
+  /** Aborts the current job, if any. */
   stop(): void {
     this.#isWaiting = true;
     this.#job = undefined;

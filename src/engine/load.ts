@@ -1,6 +1,6 @@
 /**
- * Loading: an empty store is filled with rows that are at hand in key order, without a log. It goes piece by piece, each
- * durable when it is in force, so a load that was cut off is carried on behind the last key that is there.
+ * Bulk load: fills an empty store from sorted rows, bypassing the WAL. Each chunk is durable once installed,
+ * so an interrupted load resumes after the last stored key.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -23,18 +23,18 @@ export interface LoadOptions {
   readonly random: Random;
   readonly compression: Compression;
   readonly isCounted: IsCounted;
-  /** Gives the next rows from a key on, in order; none at the end. */
+  /** Reads the next rows in key order, starting at `from`; none at the end. */
   readonly read: (
     from: ByteString,
     done: (error: CodedError | undefined, rows: readonly StorageEntry[]) => void,
   ) => void;
-  /** A piece ends when its rows have so many bytes. */
+  /** The target size of a chunk, in key and value bytes. */
   readonly pieceBytes: number;
-  /** Called when a piece is in force. @param last the last key of it */
+  /** Called with the last key of each installed chunk. */
   readonly onPiece: (last: ByteString) => void;
 }
 
-/** Fills the store on a disk, and closes it. */
+/** Loads the store and closes it. */
 export function* load(options: LoadOptions): Job {
   const { disk, random, compression } = options;
   const { tree, durable, tidy } = openStore(disk, random, {
@@ -60,13 +60,13 @@ export function* load(options: LoadOptions): Job {
   }
 }
 
-/** Where an earlier load ended. */
+/** Returns the key at which to resume an earlier load. */
 function keyBehind(tree: Tree): ByteString {
   const last = tree.state.runs[0]?.cursor('\xff\xff', 'backward').key;
   return last === undefined ? '' : after(last);
 }
 
-/** @returns where the next piece begins; undefined if there is none */
+/** Loads one chunk. Returns the start key of the next one, or undefined at the end. */
 function* loadPiece(
   tree: Tree,
   files: FileMaker,

@@ -1,7 +1,7 @@
 /**
- * How commits lie in a log. A log begins with a frame that tells how the one before it ended, and which store it belongs to. Each frame after it is a commit:
- * all its rows count, or none. A row is the length of its key, the length of its value plus one (0: the key is deleted), 4 bytes
- * each, the key and the value.
+ * The WAL file format. The first frame records the store id and where the previous WAL file ended. Every
+ * later frame is one atomic commit. A row is the key length (4 bytes), the value length plus one (4 bytes; 0
+ * for a deletion), the key and the value.
  */
 
 import { readU32, readU48, writeU32, writeU48 } from '../base/bytes.ts';
@@ -11,19 +11,19 @@ import { FRAME_KIND, frameBytes, readFrame, saltOf } from './frame.ts';
 
 export const LOG_ROW_BYTES = 8;
 
-/** How a log ended. */
+/** The end position of a WAL file. */
 export interface LogEnd {
   readonly log: number;
-  /** Where its last commit ends, and the number of that commit. */
+  /** The end offset and the number of its last commit. */
   readonly bytes: number;
   readonly commit: number;
 }
 
 export const LOG_HEAD_BYTES = 22;
-/** Where the first commit begins. */
+/** The offset of the first commit. */
 export const LOG_BEGIN: number = frameBytes(LOG_HEAD_BYTES);
 
-/** The head can be read before it is known which store it is. */
+/** The header's salt omits the store id, so that the header can be read before the id is known. */
 export function logHeadSalt(log: number): number {
   return saltOf(0, log);
 }
@@ -36,14 +36,14 @@ export function writeLogHead(bytes: Uint8Array, at: number, store: number, end: 
 }
 
 export interface LogHead {
-  /** How the log before ended. */
+  /** Where the previous WAL file ended. */
   readonly before: LogEnd;
   readonly store: number;
   /** The number of the first commit. */
   readonly commit: number;
 }
 
-/** Undefined if the head is damaged. */
+/** Returns undefined if the header is damaged. */
 export function readLogHead(file: DiskFile, log: number): LogHead | undefined {
   const frame = readFrame(file, 0, LOG_BEGIN, logHeadSalt(log));
   if (frame?.kind !== FRAME_KIND.logHead) return undefined;
@@ -56,7 +56,7 @@ export function logRowBytes({ key, value }: StorageWrite): number {
   return LOG_ROW_BYTES + key.length + (value?.length ?? 0);
 }
 
-/** @returns where the row ends */
+/** Encodes a row, and returns its end offset. */
 export function writeLogRow(bytes: Uint8Array, at: number, { key, value }: StorageWrite): number {
   writeU32(bytes, at, key.length);
   writeU32(bytes, at + 4, value === undefined ? 0 : value.length + 1);
@@ -67,12 +67,12 @@ export function writeLogRow(bytes: Uint8Array, at: number, { key, value }: Stora
   return to + value.length;
 }
 
-/** Values up to this length lie beside their keys in key tables; of longer ones the checksum is kept. */
+/** Values up to this length are inlined in SSTables. Longer ones are replaced by a pointer and a checksum. */
 export const VALUE_BYTES_BESIDE = 256;
 
 /**
- * Tells each row of a commit: where its key and its value lie in the payload, the one right before the other, and the length of the
- * value or -1 if the key is deleted.
+ * Calls `visit` for each row of a commit, with the offsets of its key and value (which are adjacent) and the
+ * value length, or -1 for a deletion.
  */
 export function readLogRows(
   payload: Uint8Array,

@@ -1,8 +1,10 @@
 /**
- * The tree: runs of key tables, newest first, and the files that hold the larger values. A reader takes the first row it finds.
+ * The on-disk LSM tree: sorted runs of SSTables, newest first, and the value log files. A lookup returns the
+ * first row found.
  *
- * A state of the tree never changes; jobs make the next one, which takes effect at once when its manifest is durable. Then files
- * that are in it no more are removed. Only the main thread does that: the worker reads files, and makes new ones.
+ * A `TreeState` is immutable, like a RocksDB `Version`. Jobs produce the next state, which is installed
+ * atomically once its manifest is durable; obsolete files are then deleted. Only the main thread installs
+ * states; the worker just reads files and creates new ones.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -34,11 +36,11 @@ export interface TreeState {
   readonly valueFiles: ReadonlyMap<number, ValueFile>;
   readonly liveBytes: number;
   readonly liveTableBytes: number;
-  /** How many rows there are whose keys begin with these two bytes. */
+  /** Row counts by two-byte key prefix. */
   readonly counts: PrefixCounts;
 }
 
-/** A state as plain data, but for counts that can be asked. */
+/** A `TreeInfo` whose counts can be queried. */
 type CountedTree = TreeInfo & Pick<TreeState, 'counts'>;
 
 const treeEmpty: CountedTree = {
@@ -57,9 +59,9 @@ export interface TreeOptions {
   readonly manifests: ManifestFiles;
   readonly compression: Compression;
   readonly cacheBytes: number;
-  /** No file has this number, or a greater one. */
+  /** A number above that of every existing file. */
   readonly fileNumberLeast: number;
-  /** Something is lost that was not known to be. */
+  /** Called when new data loss is detected. */
   readonly onLoss: () => void;
 }
 
@@ -69,45 +71,46 @@ export class Tree implements TableHost {
   readonly blocks: Cache<number, Uint8Array>;
   readonly #disk: Disk;
   readonly tables: OpenTables;
-  /** No file of a job has this number, or a greater one. */
+  /** A number above that of every existing job file. */
   fileNumberLeast: number;
-  /** What was lost, in words, until the owner has taken note of it. */
+  /** A description of lost data, kept until the node has recorded the loss. */
   loss: string | undefined;
-  /** Commits at the end of the logs that are known to be gone: the first and the last. */
+  /** The first and last number of the commits known to be missing from the end of the WAL. */
   gone: readonly [number, number];
-  /** The owner was not told yet that blocks are damaged: answers that would have come from them are errors until then. */
+  /** True while a loss has not been reported to the node. Until then, reads that hit a damaged block fail. */
   isLossUntold = false;
-  /** How often somebody looked for rows in a damaged block before the owner was told. */
+  /** The number of reads that hit a damaged block while a loss was unreported. */
   damageMetCount = 0;
   /**
-   * Rows of key tables were lost. Then older rows of their keys show, and are counted off a second time when they are replaced: a value
-   * file may be needed although nothing in it seems to count, so only cleaning, which looks at each row, removes it.
+   * True once SSTable rows have been lost. Older versions of their keys reappear and are subtracted a second
+   * time when overwritten, so a value log file may still be needed although its live bytes are zero. Only
+   * value-log GC, which checks every row, may then delete one.
    */
   areCountsDoubtful: boolean;
-  /** Where blocks are read to for one row alone: of keys, and of values. */
+  /** Scratch buffers for point reads: one for SSTable blocks, one for values. */
   readonly #keys: PassingBlock;
   readonly #values = new PassingBlock();
   state: TreeState;
-  /** Bytes of the files that a job has made, and that are not in force yet. */
+  /** Bytes that the current job has written and that are not installed yet. */
   bytesMade = 0;
-  /** Reads of files for rows. */
+  /** The number of file reads for rows. */
   fileReads = 0;
   #version: number;
-  /** Value files in which something could not be read: they are not cleaned. */
+  /** Value log files with unreadable data, which GC skips. */
   readonly damagedFiles: Set<number> = new Set();
-  /** What the files of a state take: it is asked for with each write. */
+  /** The cached total file size of a state; every write needs it. */
   #measured: { readonly state: TreeState | undefined; readonly bytes: number } = {
     state: undefined,
     bytes: 0,
   };
-  /** Bytes of files that no state needs and that are not removed yet. */
+  /** Bytes of obsolete files that are not deleted yet. */
   #bytesLeaving = 0;
-  /** What the job made that they are leaving for. */
+  /** Bytes of the job output that replaced those files. */
   #bytesComing = 0;
   readonly #manifests: ManifestFiles;
   readonly #onLoss: () => void;
 
-  /** Opens what the manifest names; what is missing is added to `losses`. */
+  /** Opens the files that the manifest lists, and adds missing ones to `losses`. */
   constructor(options: TreeOptions, manifest: Manifest | undefined, losses: string[]) {
     this.store = options.store;
     this.#disk = options.disk;
@@ -127,7 +130,7 @@ export class Tree implements TableHost {
     if (losses.length > 0) this.areCountsDoubtful = true;
   }
 
-  /** Files that are gone are told as losses. */
+  /** Opens a state's files, and adds missing ones to `losses`. */
   #opened(info: CountedTree, losses: string[]): TreeState {
     const opened = <T>(name: string, open: () => T): T[] => {
       try {
@@ -155,7 +158,7 @@ export class Tree implements TableHost {
     return new ValueFile(info, this.#disk.open(valueFileName(info)), this.store);
   }
 
-  /** The state as plain data. */
+  /** The current state as plain data. */
   get info(): TreeInfo {
     const { state } = this;
     const valueFiles = [...state.valueFiles.values()].map(({ info }) => info);
@@ -178,7 +181,7 @@ export class Tree implements TableHost {
     this.#onLoss();
   }
 
-  /** The newest row of a key, which may say that it is deleted. It is good until the next question. */
+  /** Returns the newest row of a key, which may be a deletion marker. Valid until the next lookup. */
   find(key: ByteString): TableRow | undefined {
     const hash = murmur3(key, this.store);
     for (const run of this.state.runs) {
@@ -189,8 +192,8 @@ export class Tree implements TableHost {
   }
 
   /**
-   * The value of a row that is not deleted.
-   * @param isAlone nobody goes on to the rows beside it: the value is good until the next question
+   * Returns the value of a live row.
+   * @param isPointRead read through the scratch buffer; the value is then valid only until the next lookup
    * @throws CodedError `corrupt`
    */
   valueOf(row: TableRow, isAlone = false): Uint8Array {
@@ -203,7 +206,9 @@ export class Tree implements TableHost {
     return file.read(place, row.valueLength, this, isAlone ? { passing: this.#values } : {});
   }
 
-  /** Bytes of all files of the tree, with those a job is writing, and those that are not removed yet. */
+  /**
+   * The size of all files of the tree, including uninstalled job output and obsolete files not yet deleted.
+   */
   get bytesDisk(): number {
     const { state } = this;
     if (this.#measured.state !== state) {
@@ -214,7 +219,7 @@ export class Tree implements TableHost {
     return this.#measured.bytes + this.bytesMade + this.#bytesLeaving;
   }
 
-  /** Of `bytesDisk`, what is there only while a job is under way: what it writes, until what that replaces is removed. */
+  /** The transient part of `bytesDisk`: a job's output, until the files that it replaces are deleted. */
   get bytesTwice(): number {
     return this.bytesMade + Math.min(this.#bytesComing, this.#bytesLeaving);
   }
@@ -223,7 +228,7 @@ export class Tree implements TableHost {
     return this.state.runs.reduce((sum, run) => sum + run.bytes, 0);
   }
 
-  /** What the files hold that was replaced or deleted. */
+  /** Bytes of overwritten or deleted data, in SSTables and in value log files. */
   get bytesDead(): { readonly inTables: number; readonly inValues: number } {
     let inValues = 0;
     for (const file of this.state.valueFiles.values()) inValues += file.deadBytes;
@@ -237,8 +242,9 @@ export class Tree implements TableHost {
   }
 
   /**
-   * Puts the next state in force, durably. The files in it must be durable, their names need not.
-   * @param inForce called at that moment
+   * Durably installs the next state, then deletes obsolete files. The new files' contents must already be
+   * fsynced.
+   * @param onInstalled called when the state takes effect
    */
   *install(made: TreeInfo, inForce: () => void = () => {}): Job {
     const valueFiles = made.valueFiles.filter((info) => this.areCountsDoubtful || info.liveBytes > 0);
@@ -273,7 +279,9 @@ export class Tree implements TableHost {
     for (const [number, { file }] of before) if (!this.state.valueFiles.has(number)) file.close();
   }
 
-  /** Removes the files that a job made which then failed. The disk is asked which they are: a worker that died cannot say. */
+  /**
+   * Deletes the output of a failed job. Lists the directory, because a dead worker cannot report its files.
+   */
   *discard(): Job {
     const used = new Map(filesOf(this.info));
     for (const name of this.#disk.list()) {
@@ -296,7 +304,7 @@ export class Tree implements TableHost {
   }
 
   *#remove(name: string): Job {
-    // One that stays is removed at the next opening.
+    // A file that cannot be deleted now is deleted at the next open.
     yield (done) => this.#disk.remove(name, () => done());
   }
 }
@@ -310,7 +318,7 @@ function stateOf(
   return { logFlushed, commitFlushed, runs, valueFiles, liveBytes, liveTableBytes, counts };
 }
 
-/** Name and bytes of each file. */
+/** Returns the name and size of each file of a state. */
 function filesOf({ runs, valueFiles }: TreeInfo): [string, number][] {
   const tables = runs.flatMap((run) => run.tables);
   return [

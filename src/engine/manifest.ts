@@ -1,6 +1,7 @@
 /**
- * The manifest: what the store consists of. It is small, so each version is written whole, to two files in turn: a write that is cut
- * off leaves the version before it. In its file it lies twice, so that a bit or a sector that is lost costs nothing.
+ * The manifest: the list of the store's files. It is small, so each version is written in full, alternating
+ * between two files; a torn write leaves the previous version intact. Each file holds two copies, so a
+ * flipped bit or a lost sector does no harm.
  */
 
 import {
@@ -20,41 +21,41 @@ import type { Job } from './job.ts';
 import { type PlainCounts, PrefixCounts } from './prefix.ts';
 import type { DamagedBlock, TableInfo } from './sstable.ts';
 
-/** A run: tables in key order, of which keys below `from` do not count. */
+/** A sorted run: SSTables in key order. Keys below `from` have been compacted away and are ignored. */
 export interface RunInfo {
   readonly from: ByteString;
   readonly tables: readonly TableInfo[];
 }
 
-/** A file with values that key tables point to. */
+/** A value log file: a former WAL file (`isLog`), or a file of compressed blocks. */
 export interface ValueFileInfo {
   readonly number: number;
   readonly isLog: boolean;
-  /** Its bytes on disk, up to the end of its last whole frame. */
+  /** The file size up to the end of its last complete frame. */
   readonly bytes: number;
-  /** Bytes of the rows it was made of, and of those that still count: unpacked, key and value. */
+  /** Uncompressed key and value bytes: of all rows written to the file, and of those still live. */
   readonly rowBytes: number;
   readonly liveBytes: number;
 }
 
-/** The name of a value file. */
+/** Returns the name of a value log file. */
 export function valueFileName({ isLog, number }: ValueFileInfo): string {
   return fileName(isLog ? 'log' : 'cold', number);
 }
 
-/** A state of the tree as plain data: what a job begins with, and what it makes. */
+/** A tree state as plain data: the input and the output of a job. */
 export interface TreeInfo {
-  /** Logs with a greater number are read when the store is opened. */
+  /** The number of the last flushed WAL file. Later ones are replayed on open. */
   readonly logFlushed: number;
-  /** Number of the last commit in the logs up to there. */
+  /** The number of the last flushed commit. */
   readonly commitFlushed: number;
   /** Newest first. */
   readonly runs: readonly RunInfo[];
   readonly valueFiles: readonly ValueFileInfo[];
-  /** Keys and values of all rows; and what these rows take in key tables. */
+  /** Key and value bytes of all live rows, and the space that those rows take in SSTables. */
   readonly liveBytes: number;
   readonly liveTableBytes: number;
-  /** How many rows there are whose keys begin with these two bytes. */
+  /** Row counts by two-byte key prefix. */
   readonly counts: PlainCounts;
 }
 
@@ -63,20 +64,20 @@ export interface Manifest extends TreeInfo {
   readonly version: number;
   readonly counts: PrefixCounts;
   readonly damaged: readonly DamagedBlock[];
-  /** Commits at the end of the logs that are known to be gone: the first and the last. */
+  /** The first and last number of the commits known to be missing from the end of the WAL. */
   readonly gone: readonly [number, number];
-  /** See `Tree`. */
+  /** See `LsmTree.isAccountingUnreliable`. */
   readonly areCountsDoubtful: boolean;
-  /** What was lost, in words, until the owner has taken note of it. */
+  /** A description of lost data, kept until the node has recorded the loss. */
   readonly loss: string | undefined;
 }
 
 const fileNames = ['manifest-0', 'manifest-1'] as const;
-/** Sectors of a disk are no larger: no part of one that cannot be read holds both copies. */
+/** An upper bound on the sector size, so that the two copies never share a sector. */
 const sectorBytes = 4096;
-/** With rows in all slots it has 128 KiB, so to make it takes two pieces of work. */
+/** A manifest with rows in every slot is 128 KiB, so it is encoded and checksummed in two job steps. */
 const pieceCost = 200;
-/** Read before it is known which store it is. */
+/** The manifest is read before the store id is known. */
 const salt = saltOf(0, 1);
 
 export function isManifestName(name: string): boolean {
@@ -84,26 +85,26 @@ export function isManifestName(name: string): boolean {
 }
 
 export class ManifestFiles {
-  /** The newest version that is whole; undefined if there is none. */
+  /** The newest intact version, if any. */
   readonly found: Manifest | undefined;
-  /** Files were there, though perhaps none is whole. */
+  /** True if a manifest file existed, intact or not. */
   readonly wereThere: boolean;
   readonly #files: readonly DiskFile[];
 
-  /** Opens or makes the files. */
+  /** Opens or creates both files. */
   constructor(disk: Disk) {
     const names = disk.list();
     this.wereThere = names.some(isManifestName);
     this.#files = fileNames.map((name) => (names.includes(name) ? disk.open(name) : disk.create(name)));
     for (const file of this.#files) {
-      // What is left of an older one that was longer lies behind both copies.
+      // Leftovers of an older, longer version come after both copies, so the first frame is the newest.
       const frame = new FrameWalk(file, salt).next();
       if (frame === undefined || frame.number <= (this.found?.version ?? -1)) continue;
       this.found = decoded(frame.payload, frame.number);
     }
   }
 
-  /** Writes a version, durably. */
+  /** Writes and fsyncs a version. */
   *write(manifest: Manifest): Job {
     const payload = encoded(manifest);
     yield pieceCost;
@@ -116,11 +117,11 @@ export class ManifestFiles {
     }
     yield pieceCost;
     const file = this.#files[number % 2]!;
-    // It is written over, not cut first: that may wait for the journal of the file system.
+    // Overwrite instead of truncating first, which may wait for the file system's journal.
     try {
       yield (done) => file.write(0, twice, done);
     } catch (error) {
-      // A part may be a whole version. Its files will be removed, so it must be gone before.
+      // The partial write may contain a complete copy. Erase it before the files that it lists are deleted.
       file.truncate(0);
       yield (done) => file.sync(done);
       throw error;
@@ -128,7 +129,7 @@ export class ManifestFiles {
     yield (done) => file.sync(done);
   }
 
-  /** Makes durable what was found. */
+  /** Fsyncs both files. */
   *sync(): Job {
     for (const file of this.#files) yield (done) => file.sync(done);
   }
@@ -160,7 +161,7 @@ function encoded(manifest: Manifest): Uint8Array {
       out.u48(indexAt);
     }
   }
-  // Once told which runs are being merged, which is seen from the runs.
+  // Unused. This field recorded the runs being compacted, which `from` now shows.
   out.u48(0);
   out.u16(manifest.areCountsDoubtful ? 1 : 0);
   out.u32(manifest.valueFiles.length);
@@ -185,7 +186,7 @@ function encoded(manifest: Manifest): Uint8Array {
   return out.take();
 }
 
-/** A u16 and a u48 for each prefix of which there are rows, behind their number. */
+/** Writes the number of non-empty prefixes, then a u16 prefix and a u48 count for each. */
 function writeCounts(out: ByteWriter, counts: PrefixCounts): void {
   let used = 0;
   for (let prefix = counts.next(0); prefix >= 0; prefix = counts.next(prefix + 1)) used++;

@@ -1,9 +1,9 @@
 /**
- * The rows of one commit log that are not in a key table yet, newest version of each. Keys and values are not copied: they lie in the
- * memory from which the log was written. That memory is never used again, so views of it stay true.
+ * The memtable: the newest version of each row in one unflushed WAL file. Keys and values are not copied;
+ * they stay in the WAL's write buffers, which are never reused, so views of them remain valid.
  *
- * An index of hashes finds a row by its key. For the order, rows are gathered by the first two bytes of their keys, and sorted there only when
- * somebody goes through them: writes do not pay for it.
+ * Point lookups use a hash index. For ordered access, rows are grouped by two-byte key prefix, and a group is
+ * sorted only when it is scanned, so writes do not pay for ordering.
  */
 
 import { type ByteString, byteString, isTextAt } from '../base/bytes.ts';
@@ -14,57 +14,57 @@ import { type IsBefore, sortRows } from './ordered-keys.ts';
 import { PackedRows } from './packed-rows.ts';
 import { prefixOf } from './prefix.ts';
 
-/** A stretch of a log in memory. */
+/** A buffer that holds part of a WAL file. */
 export interface LogMemory {
   readonly bytes: Uint8Array;
-  /** Where its first byte lies in the log. */
+  /** The file offset of its first byte. */
   readonly base: number;
 }
 
-/** Fields of a row, the first four in the order in which they are filled; see `PackedRows`. */
+/** The fields of a row, the first four in the order of `PackedRows.fill`. */
 const MEMORY = 1;
-/** Where the value lies in its memory; the key lies right before it. */
+/** The value's offset in its buffer. The key directly precedes it. */
 const AT = 2;
-/** Length of the value plus one, or 0: the key is deleted. */
+/** The value length plus one, or 0 for a deletion. */
 const LENGTH = 3;
 const KEY_LENGTH = 4;
-/** What the row adds to the count of rows, plus two, once it is known what was there before; else 0. */
+/** The row's effect on the row count (-1, 0 or 1) plus two, or 0 if that is not known yet. */
 const COUNTED = 5;
 
-/** Rows of a prefix that were sorted, from the first row up to below `end`. */
+/** The cached sort order of a prefix's rows with numbers below `end`. */
 interface Sorted {
   readonly rows: readonly number[];
   readonly end: number;
 }
 
-/** The order of so few is found again each time. */
+/** The order of fewer rows than this is not cached. */
 const sortedMin = 32;
 
 export class Memtable {
   readonly log: number;
-  /** What the rows here add to the counts of the tree, by prefix, as far as it is known. */
+  /** The known change to the tree's row counts, by prefix. */
   readonly counts: Map<number, number> = new Map();
-  /** Rows of which it is not known. */
+  /** The number of rows whose effect on the counts is not known yet. */
   uncounted = 0;
   readonly #keys: KeyWords;
-  /** Holds the numbers of rows plus one. */
+  /** Maps key hashes to row numbers plus one. */
   readonly #index: RowIndex = new RowIndex();
   readonly #rows: PackedRows = new PackedRows(5);
   readonly #memories: LogMemory[] = [];
   readonly #sorted: Map<number, Sorted> = new Map();
 
-  /** @param log number of the log the rows are in */
+  /** @param log the number of the WAL file */
   constructor(log: number, keys: KeyWords) {
     this.log = log;
     this.#keys = keys;
   }
 
-  /** How many rows there are; they are numbered from 0 on. */
+  /** The number of rows. Rows are numbered from 0. */
   get size(): number {
     return this.#rows.size;
   }
 
-  /** The row of a key. */
+  /** Returns the row number of a key, if present. */
   find(key: ByteString): number | undefined {
     const hash = this.#keys.hashOf(key);
     const index = this.#index;
@@ -85,7 +85,7 @@ export class Memtable {
     return this.#memories[this.#rows.get(row, MEMORY)]!.bytes;
   }
 
-  /** Whether the key of a row comes before that of another. */
+  /** Compares two rows by key. */
   readonly #isBefore: IsBefore = (one, other) => {
     const rows = this.#rows;
     const [a, b] = [this.#bytesOf(one), this.#bytesOf(other)];
@@ -96,7 +96,7 @@ export class Memtable {
     return j < bEnd;
   };
 
-  /** Undefined if the key is deleted. */
+  /** Returns the row's value, or undefined for a deletion. */
   valueOf(row: number): Uint8Array | undefined {
     const length = this.#rows.get(row, LENGTH) - 1;
     if (length < 0) return undefined;
@@ -104,7 +104,7 @@ export class Memtable {
     return new Uint8Array(bytes.buffer, bytes.byteOffset + this.#rows.get(row, AT), length);
   }
 
-  /** Where the value lies in the log. */
+  /** Returns the value's offset in the WAL file. */
   placeOf(row: number): number {
     return this.#memories[this.#rows.get(row, MEMORY)]!.base + this.#rows.get(row, AT);
   }
@@ -114,8 +114,9 @@ export class Memtable {
   }
 
   /**
-   * @param at where the value lies in the memory
-   * @param length of the value, or -1: the key is deleted
+   * Inserts or replaces a row.
+   * @param at the value's offset in the buffer
+   * @param length the value length, or -1 for a deletion
    */
   put(key: ByteString, memory: LogMemory, at: number, length: number): void {
     const rows = this.#rows;
@@ -136,24 +137,27 @@ export class Memtable {
     rows.fill(row, this.#memories.length - 1, at, length + 1, key.length);
   }
 
-  /** It is known now what a row adds to the count. */
+  /** Records the row's effect on the row count. */
   settle(row: number, counted: number): void {
     this.#rows.set(row, COUNTED, counted + 2);
     this.uncounted--;
     this.#count(this.keyOf(row), counted);
   }
 
-  /** The first key at or above `from`, or with `backward` the last one below it, and on from there. Good until a key is added. */
+  /**
+   * Returns a cursor at the first key at or above `from`, or going `backward`, at the last key below it.
+   * Valid until a key is added.
+   */
   cursor(from: ByteString, direction: Direction): MemoryCursor {
     return new MemoryCursor(this, from, direction);
   }
 
-  /** The next prefix there is; see `PrefixSet`. */
+  /** Returns the next prefix in use; see `PrefixSet`. */
   nextPrefix(prefix: number, step: 1 | -1): number {
     return this.#rows.prefixes.next(prefix, step);
   }
 
-  /** The rows of a prefix in the order of their keys. */
+  /** Returns the rows of a prefix in key order. */
   rowsOf(prefix: number): readonly number[] {
     const sorted = this.#sorted.get(prefix);
     const added = this.#rows.rowsOf(prefix, sorted?.end);
@@ -171,7 +175,7 @@ export class Memtable {
   }
 }
 
-/** Two ordered lists, which share no key, as one. */
+/** Merges two sorted lists with disjoint keys. */
 function merged(a: readonly number[], b: readonly number[], isBefore: IsBefore): number[] {
   const out: number[] = [];
   for (let i = 0, j = 0; i < a.length || j < b.length; ) {
@@ -182,7 +186,7 @@ function merged(a: readonly number[], b: readonly number[], isBefore: IsBefore):
 
 export class MemoryCursor implements Cursor {
   key: ByteString | undefined;
-  /** The row it stands on. */
+  /** The current row. */
   row = -1;
   readonly #table: Memtable;
   readonly #step: 1 | -1;
@@ -200,7 +204,7 @@ export class MemoryCursor implements Cursor {
     this.#settle();
   }
 
-  /** Undefined if the key is deleted. */
+  /** Undefined for a deletion. */
   get value(): Uint8Array | undefined {
     return this.#table.valueOf(this.row);
   }
@@ -224,7 +228,7 @@ export class MemoryCursor implements Cursor {
   #settle(): void {
     if (this.#at < 0 || this.#at >= this.#rows.length) {
       const prefix = this.#table.nextPrefix(this.#prefix + this.#step, this.#step);
-      // No prefix is without rows.
+      // Every prefix in the set has at least one row.
       this.#rows = prefix < 0 ? [] : this.#table.rowsOf(prefix);
       if (prefix >= 0) this.#prefix = prefix;
       this.#at = this.#step > 0 ? 0 : this.#rows.length - 1;

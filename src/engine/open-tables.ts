@@ -1,4 +1,7 @@
-/** The key tables that a thread has open. A table never changes, so each thread reads its index and its filter once, when it first needs them. */
+/**
+ * The table cache: the SSTables that a thread has open. SSTables are immutable, so each thread reads an index
+ * and a filter once, on first use.
+ */
 
 import type { ByteString } from '../base/bytes.ts';
 import type { Disk } from '../ports/disk.ts';
@@ -11,7 +14,7 @@ export class OpenTables {
   readonly #disk: Disk;
   readonly #host: TableHost;
   readonly #tables = new Map<number, Table>();
-  /** Also of tables that are not open yet. */
+  /** Includes blocks of tables that are not open yet. */
   #damaged: readonly DamagedBlock[] = [];
 
   constructor(disk: Disk, host: TableHost) {
@@ -19,7 +22,7 @@ export class OpenTables {
     this.#host = host;
   }
 
-  /** @throws CodedError if it cannot be opened */
+  /** Returns a table, opening it if needed. @throws CodedError if it cannot be opened */
   get(info: TableInfo): Table {
     let table = this.#tables.get(info.number);
     if (table === undefined) {
@@ -30,7 +33,7 @@ export class OpenTables {
     return table;
   }
 
-  /** Opens what is not open yet of some runs, a table in each piece of work. */
+  /** Opens the tables of the given runs, one per job step. */
   *open(runs: readonly RunInfo[]): Job<Run[]> {
     for (const info of runs.flatMap(({ tables }) => tables)) {
       if (!this.#tables.has(info.number)) yield READ_COST + this.get(info).blockCount;
@@ -43,18 +46,18 @@ export class OpenTables {
     );
   }
 
-  /** These blocks are known to be damaged: it is no news when they are met. */
+  /** Marks blocks as known to be damaged, so that reading them reports no new loss. */
   markDamaged(blocks: readonly DamagedBlock[]): void {
     this.#damaged = blocks;
     for (const [number, at] of blocks) this.#tables.get(number)?.damaged.add(at);
   }
 
-  /** Another thread met damage; see `TableHost`. */
+  /** Records damage that another thread found; see `SSTableHost`. */
   damageMet(table: number, at: number | undefined): void {
     this.#tables.get(table)?.damageMet(at);
   }
 
-  /** The blocks of some runs that are known to be damaged. */
+  /** Returns the known damaged blocks of the given runs. */
   damagedIn(runs: readonly RunInfo[]): DamagedBlock[] {
     return runs
       .flatMap(({ tables }) => tables)
@@ -63,7 +66,7 @@ export class OpenTables {
       );
   }
 
-  /** Closes all tables but those of these runs: the space of a file that is removed is not free while it is open. */
+  /** Closes all tables outside the given runs. A deleted file's space is not freed while it is open. */
   keepOnly(runs: readonly RunInfo[]): void {
     const kept = new Set(runs.flatMap(({ tables }) => tables.map(({ number }) => number)));
     for (const [number, { file }] of this.#tables) {
@@ -74,7 +77,7 @@ export class OpenTables {
   }
 }
 
-/** A table whose blocks are all damaged has no place among the others. */
+/** Builds a run, omitting tables that have no intact block and hence no key range. */
 export function runOf(tables: readonly Table[], from: ByteString): Run {
   return new Run(
     tables.filter((table) => table.blockCount > 0),

@@ -1,8 +1,8 @@
-/** Searches in sorted lists of keys, and sorting them. */
+/** Binary search in sorted keys, and sorting of rows by key. */
 
 import type { ByteString } from '../base/bytes.ts';
 
-/** How many of the sorted `keys` are below `key`. */
+/** Returns the number of sorted `keys` below `key` (lower bound). */
 export function countBelow(keys: readonly ByteString[], key: ByteString): number {
   let low = 0;
   let high = keys.length;
@@ -14,16 +14,19 @@ export function countBelow(keys: readonly ByteString[], key: ByteString): number
   return low;
 }
 
-/** How many of the sorted `keys` are at or below `key`. */
+/** Returns the number of sorted `keys` at or below `key` (upper bound). */
 export function countUpTo(keys: readonly ByteString[], key: ByteString): number {
   const count = countBelow(keys, key);
   return keys[count] === key ? count + 1 : count;
 }
 
-/** `Array.sort` copies what it sorts, and calls back for each comparison: up to so many are sorted by insertion. */
+/**
+ * Up to this many rows, insertion sort beats `Array.sort`, which copies its input and calls back for each
+ * comparison.
+ */
 const fewRows = 24;
 
-/** Whether the key of a row comes before that of another. */
+/** Returns true if the first row's key sorts before the second's. */
 export type IsBefore = (one: number, other: number) => boolean;
 
 /** Sorts rows in place by their keys. */

@@ -1,6 +1,7 @@
 /**
- * Rows as numbers in typed arrays, gathered by the first two bytes of their keys. An object for each row would live long enough to be
- * copied by the garbage collector again and again, and that stops the event loop. The arrays come in pages, so nothing is ever moved.
+ * Fixed-width rows in typed arrays, grouped by two-byte key prefix. An object per row would live long enough
+ * to be copied repeatedly by the garbage collector, which pauses the event loop. The arrays grow in pages, so
+ * rows never move.
  */
 
 import { PrefixSet } from './prefix.ts';
@@ -8,21 +9,24 @@ import { PrefixSet } from './prefix.ts';
 const pageBits = 9;
 const pageMask = (1 << pageBits) - 1;
 
-/** Rows are numbered in the order they came. Each has some fields of 32 bits. */
+/** A table of rows with 32-bit fields, numbered in insertion order. */
 export class PackedRows {
   size = 0;
   readonly prefixes: PrefixSet = new PrefixSet();
   readonly #width: number;
   readonly #pages: Uint32Array[] = [];
-  /** The last row of each prefix plus one, by its first byte and its second. Each row names the one before it so, in its first word. */
+  /**
+   * The head of each prefix's linked list (row number plus one), indexed by first and second byte. Field 0 of
+   * a row links to the previous one.
+   */
   readonly #last: (Uint32Array | undefined)[] = new Array(256).fill(undefined);
 
-  /** @param fields of each row */
+  /** @param fields the number of fields per row */
   constructor(fields: number) {
     this.#width = fields + 1;
   }
 
-  /** Adds a row whose fields are 0. @param prefix the first two bytes of its key @returns its number */
+  /** Adds a zeroed row for a key with the given two-byte prefix, and returns its number. */
   add(prefix: number): number {
     const row = this.size++;
     if ((row & pageMask) === 0) this.#pages.push(new Uint32Array(this.#width << pageBits));
@@ -35,7 +39,7 @@ export class PackedRows {
     return row;
   }
 
-  /** @param field from 1 on */
+  /** @param field 1-based */
   get(row: number, field: number): number {
     return this.#pages[row >>> pageBits]![(row & pageMask) * this.#width + field]!;
   }
@@ -44,7 +48,7 @@ export class PackedRows {
     this.#pages[row >>> pageBits]![(row & pageMask) * this.#width + field] = value;
   }
 
-  /** Sets the first fields of a row. */
+  /** Sets the first four fields of a row. */
   fill(row: number, first: number, second: number, third: number, fourth: number): void {
     const page = this.#pages[row >>> pageBits]!;
     const at = (row & pageMask) * this.#width;
@@ -54,7 +58,7 @@ export class PackedRows {
     page[at + 4] = fourth;
   }
 
-  /** The rows of a prefix from row number `from` on, the last first. */
+  /** Returns the prefix's rows with numbers from `from` on, newest first. */
   rowsOf(prefix: number, from = 0): number[] {
     const rows: number[] = [];
     const last = this.#last[prefix >>> 8]?.[prefix & 0xff] ?? 0;

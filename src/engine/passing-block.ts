@@ -1,32 +1,32 @@
 /**
- * The block at which somebody stands who passes through many: merging, looking up key after key in order, or asking for single rows
- * of a large store. All of them are read to the same memory, for blocks that are used once would drive others out of the cache, and
- * make work for the garbage collector.
+ * A reusable one-block buffer for reads that bypass the block cache: compaction, lookups in key order, and
+ * point reads in a large store. Caching blocks that are used once would evict useful ones and burden the
+ * garbage collector.
  */
 
 import type { Cache } from './cache.ts';
 
-/** A longer one gets memory of its own, which is not kept. */
+/** A larger block gets a temporary buffer. */
 const keptMax = 64 * 1024;
 
 export class PassingBlock {
-  /** Its name in the cache, if it were there. */
+  /** The cache key of the current block, or -1. */
   name = -1;
   block: Uint8Array = new Uint8Array(0);
   #memory = new Uint8Array(0);
   readonly #cache: Cache<number, Uint8Array> | undefined;
 
-  /** @param cache where blocks go that are asked for again */
+  /** @param cache receives blocks that are requested repeatedly */
   constructor(cache?: Cache<number, Uint8Array>) {
     this.#cache = cache;
   }
 
-  /** Whether a block goes here, and not to the cache. */
+  /** Returns true if the block should be read into this buffer instead of the cache. */
   takes(name: number): boolean {
     return this.#cache?.asked.isAgain(Math.imul(name, 0x9e3779b1)) !== true;
   }
 
-  /** Memory for the next block; the one before is gone. */
+  /** Returns the buffer for the next block, invalidating the current one. */
   memory(bytes: number): Uint8Array {
     this.name = -1;
     if (bytes > keptMax) return new Uint8Array(bytes);

@@ -1,19 +1,19 @@
-/** Rows are counted by the first two bytes of their keys: for a node, its slots. */
+/** Sets and counts of two-byte key prefixes. In a node's row keys, the prefix is the hash slot. */
 
 import type { ByteString } from '../base/bytes.ts';
 
-/** The first two bytes of a key. */
+/** Returns the first two bytes of a key as a number. */
 export function prefixOf(key: ByteString): number {
   return ((key.charCodeAt(0) || 0) << 8) | (key.charCodeAt(1) || 0);
 }
 
 const words = 0x1_0000 / 32;
 
-/** Which first two bytes there are. */
+/** A bitset of prefixes. */
 export class PrefixSet {
   readonly bits: Uint32Array;
 
-  /** @param before what is there to begin with */
+  /** @param before a set to copy */
   constructor(before?: Pick<PrefixSet, 'bits'>) {
     this.bits = before === undefined ? new Uint32Array(words) : before.bits.slice();
   }
@@ -22,7 +22,10 @@ export class PrefixSet {
     this.bits[prefix >>> 5]! |= 1 << (prefix & 31);
   }
 
-  /** The first that is there from `prefix` on, or with a step of -1 the last one up to it; -1 if there is none. */
+  /**
+   * Returns the first prefix at or above `prefix`, or with a step of -1 the last at or below it; -1 if there
+   * is none.
+   */
   next(prefix: number, step: 1 | -1): number {
     if (prefix < 0 || prefix > 0xffff) return -1;
     const bit = prefix & 31;
@@ -36,16 +39,19 @@ export class PrefixSet {
   }
 }
 
-/** What is left of `PrefixCounts` in a message between threads. */
+/** `PrefixCounts` as it arrives in a message between threads. */
 export interface PlainCounts {
   readonly numbers: Int32Array;
   readonly used: Pick<PrefixSet, 'bits'>;
 }
 
-/** How many rows there are for each first two bytes. An array, for it is copied by each job: a Map of all slots takes 40 times as long. */
+/**
+ * Row counts by prefix. Every job copies them, and copying an array is 40 times faster than a Map of all
+ * slots.
+ */
 export class PrefixCounts {
   readonly numbers: Int32Array;
-  /** Those that may not be 0: most stores have few of them, and each flush writes them all. */
+  /** The prefixes whose count may be nonzero. Most stores have few, and every flush writes them all. */
   readonly used: PrefixSet;
 
   constructor(before?: PlainCounts) {
@@ -58,7 +64,7 @@ export class PrefixCounts {
     this.used.add(prefix);
   }
 
-  /** The first from `prefix` on of which there are rows; -1 if there is none. */
+  /** Returns the first prefix at or above `prefix` that has rows, or -1. */
   next(prefix: number): number {
     let next = this.used.next(prefix, 1);
     while (next >= 0 && this.numbers[next] === 0) next = this.used.next(next + 1, 1);

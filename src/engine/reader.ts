@@ -1,4 +1,4 @@
-/** Reads a stretch of keys from tables in memory and runs of the tree, as if they were one. */
+/** Range reads over the merged view of the memtables and the sorted runs. */
 
 import { BYTES_EMPTY, type ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
@@ -9,8 +9,8 @@ import { MemoryCursor, type Memtable } from './memtable.ts';
 import type { RunCursor } from './run.ts';
 
 /**
- * Entries of a stretch in order, the first or with `backward` the last ones of it. A value that is damaged is given as no bytes, so
- * that who knows how to mend the row learns of it, and the others are not hidden.
+ * Returns the first entries of a range in key order, or going `backward`, the last ones. A damaged value is
+ * returned empty, so that the caller can repair the row and still sees the others.
  * @param memtables newest first
  */
 export function readEntries(
@@ -37,7 +37,7 @@ export function readEntries(
   return entries;
 }
 
-/** Undefined if the key is deleted. */
+/** Returns the cursor's value, or undefined for a deletion. */
 function valueAt(cursor: MemoryCursor | RunCursor, tree: Tree, headsOnly: boolean): Uint8Array | undefined {
   if (cursor instanceof MemoryCursor) return cursor.value;
   if (cursor.row.isDeleted) return undefined;
@@ -50,7 +50,7 @@ function valueAt(cursor: MemoryCursor | RunCursor, tree: Tree, headsOnly: boolea
   }
 }
 
-/** The smallest key above `key`. */
+/** Returns the smallest key above `key`. */
 export function after(key: ByteString): ByteString {
   return `${key}\x00`;
 }

@@ -1,8 +1,9 @@
 /**
- * Recovery: what a store consists of, read from its files when it is opened, and whether something is missing.
+ * Crash recovery: opens a store from its files and detects data loss.
  *
- * Logs that were not flushed are read in order. Bytes behind the last whole commit of the last log were never acknowledged as
- * durable: they are cut off. Whatever else is missing between commits, or behind the last one that is known to be durable, is a loss.
+ * Unflushed WAL files are replayed in order. A torn tail after the last complete commit was never
+ * acknowledged as durable, and is discarded. A gap between commits, or a WAL that ends before the last commit
+ * known to be durable, is a loss.
  */
 
 import { byteString } from '../base/bytes.ts';
@@ -19,21 +20,21 @@ import { Tree, type TreeOptions, type TreeState } from './lsm-tree.ts';
 import { ManifestFiles } from './manifest.ts';
 import { Memtable } from './memtable.ts';
 
-/** A log whose rows are in memory. */
+/** An unflushed WAL file and its memtable. */
 export interface LogInMemory {
   readonly memtable: Memtable;
   readonly file: DiskFile;
   end: LogEnd;
 }
 
-/** The files of a store, and what they say of it. */
+/** The files found in a store's directory. */
 export class FoundFiles {
   readonly manifests: ManifestFiles;
   readonly durable: DurableNumber;
   readonly store: number;
-  /** Greater than that of any file there is. */
+  /** A number above that of every existing file. */
   nextNumber = 1;
-  /** Numbers of the logs that were not flushed, in order. */
+  /** The numbers of the unflushed WAL files, ascending. */
   readonly logs: readonly number[];
   readonly #disk: Disk;
   readonly #files: { readonly type: FileType; readonly number: number }[] = [];
@@ -56,7 +57,8 @@ export class FoundFiles {
       .map(({ number }) => number)
       .sort((a, b) => a - b);
     const heads = this.logs.map((log) => this.#headOf(log));
-    // Until the first flush is done there may be key tables without a manifest; then the logs are there from the first one on.
+    // SSTables without a manifest are normal until the first flush completes; the first WAL file then still
+    // exists.
     const hasFirst = heads.some((head) => head?.before.log === 0);
     if (found === undefined && !hasFirst && this.#files.some(({ type }) => type !== 'log')) {
       const advice = 'restore them, or start with an empty directory and let the other replicas fill it';
@@ -78,9 +80,10 @@ export class FoundFiles {
   }
 
   /**
-   * Makes durable what was found, and removes files that no job finished, or that came back. What was found may be in the memory of the system only, and an older manifest
-   * on the disk that needs them: so they are removed last.
-   * @param logs those that have rows
+   * Fsyncs the recovered state, then deletes unreferenced files (unfinished job output, or files whose
+   * deletion was not durable). The order matters: the recovered state may be only in the page cache, while an
+   * older manifest on disk still needs those files.
+   * @param logs the WAL files that contain rows
    */
   *tidy(state: TreeState, logs: readonly LogInMemory[]): Job {
     for (const { file, end } of logs)
@@ -107,15 +110,15 @@ export class FoundFiles {
 const pieceBytes = 1024 * 1024;
 
 /**
- * Writes a file as it is once more, and makes it durable. If a sync of it failed before, the system may take for clean what never
- * reached the disk, and would not write it by itself.
+ * Rewrites a file with its own contents and fsyncs it. After a failed fsync, the kernel may treat unwritten
+ * pages as clean and never write them.
  */
 function* writeAgain(file: DiskFile, bytes: number): Job {
   yield* writePieces(file, 0, bytes, pieceBytes);
   yield (done) => file.sync(done);
 }
 
-/** What cannot be read is left as it is. */
+/** Rewrites a range in chunks, skipping unreadable sectors. */
 function* writePieces(file: DiskFile, from: number, to: number, size: number): Job {
   for (let at = from; at < to; at += size) {
     const end = Math.min(to, at + size);
@@ -125,13 +128,13 @@ function* writePieces(file: DiskFile, from: number, to: number, size: number): J
   }
 }
 
-/** What was read from the logs. */
+/** The result of WAL replay. */
 export interface LogsRead {
   readonly logs: readonly LogInMemory[];
   readonly end: LogEnd;
 }
 
-/** Reads the logs that were not flushed, from `end` on. */
+/** Replays the unflushed WAL files, which should continue from `end`. */
 function readLogs(
   disk: Disk,
   store: number,
@@ -168,7 +171,7 @@ function readLogs(
   return { logs, end: last };
 }
 
-/** @param limit where the log is known to end, or the end of the file */
+/** @param limit the known end of the WAL, or else the file size */
 function readLog(
   file: DiskFile,
   store: number,
@@ -195,21 +198,21 @@ function readLog(
 }
 
 export interface StoreOpened extends LogsRead {
-  /** Hashes keys for what is in memory. */
+  /** The key hasher for memtables and the row cache. */
   readonly keys: KeyWords;
   readonly tree: Tree;
   readonly durable: DurableNumber;
-  /** Gives the number for a new log. */
+  /** Allocates the number of a new WAL file. */
   readonly fileNumber: () => number;
-  /** The number of the last commit there ever was. */
+  /** The highest commit number ever used. */
   readonly commit: number;
-  /** To be done before anything is written: makes durable what is there, and removes what is not needed. */
+  /** Must run before the first write: fsyncs the recovered state and deletes unreferenced files. */
   readonly tidy: () => Job;
-  /** Something is missing that an earlier opening did not know of. */
+  /** True if this open detected a loss that earlier ones did not. */
   readonly isLossNew: boolean;
 }
 
-/** Opens what is there, or begins a new store. @throws CodedError */
+/** Opens an existing store or creates a new one. @throws CodedError */
 export function openStore(
   disk: Disk,
   random: Random,
@@ -218,7 +221,7 @@ export function openStore(
   const found = new FoundFiles(disk, random);
   const { manifests, durable, store } = found;
   const losses: string[] = [];
-  // The log that was flushed last may be gone, and a new one must come after it.
+  // The last flushed WAL file may have been deleted, but new ones must still be numbered after it.
   const fileNumberLeast = Math.max(found.nextNumber, (manifests.found?.logFlushed ?? 0) + 1);
   let logNumber = fileNumberFrom(fileNumberLeast, 'log') - 2;
   const tree = new Tree({ ...options, disk, store, manifests, fileNumberLeast }, manifests.found, losses);

@@ -1,8 +1,10 @@
 /**
- * Rows that were read from the tree lately, in two generations as in `cache.ts`. Keys and values lie in pages of bytes, found by an index of
- * their hashes: an object for each row would cost a reader several misses of the processor's cache, and the garbage collector a look at it.
+ * The row cache: rows recently read from the tree, in two generations as in `cache.ts`. Keys and values are
+ * stored in byte pages under a hash index, because an object per row would add CPU cache misses and garbage
+ * collection work.
  *
- * A page is never written over, so views of it stay true. What is deleted takes its room until its generation is forgotten.
+ * Pages are append-only, so views of them remain valid. A deleted entry's space is reclaimed when its
+ * generation is dropped.
  */
 
 import { type ByteString, isTextAt, readU32, writeU32 } from '../base/bytes.ts';
@@ -10,10 +12,10 @@ import type { KeyWords } from '../base/key-words.ts';
 import { RowIndex } from '../base/row-index.ts';
 import { AskedLately } from './cache.ts';
 
-/** An entry is the length of its key and that of its value, then both. It begins at a multiple of 8. */
+/** An entry is key length, value length, key and value, aligned to 8 bytes. */
 const headBytes = 8;
 const pageBytesMax = 256 * 1024;
-/** The number of an entry is its page, from 1, and in so many bits its place there. */
+/** An entry id is its 1-based page number, followed by this many bits of offset (in units of 8 bytes). */
 const placeBits = 15;
 const pagesMax = 2 ** (31 - placeBits) - 1;
 
@@ -22,7 +24,7 @@ class Generation {
   readonly #pages: Uint8Array[] = [];
   readonly #pageBytes: number;
   #pagesBytes = 0;
-  /** Of the last page. */
+  /** Bytes used in the last page. */
   #used = 0;
 
   constructor(pageBytes: number) {
@@ -37,7 +39,7 @@ class Generation {
     return this.#pages.length === pagesMax;
   }
 
-  /** The entry of a key; 0 if there is none. */
+  /** Returns the entry id of a key, or 0. */
   find(key: ByteString, hash: number): number {
     const index = this.#index;
     for (let entry = index.find(hash); entry !== 0; entry = index.find(hash, entry)) {
@@ -54,7 +56,7 @@ class Generation {
     return new Uint8Array(page.buffer, at + headBytes + readU32(page, at), readU32(page, at + 4));
   }
 
-  /** @returns the new entry of a key that has none */
+  /** Adds a key that is not present, and returns its entry id. */
   add(key: ByteString, hash: number, value: Uint8Array): number {
     const bytes = (headBytes + key.length + value.length + 7) & ~7;
     let page = this.#pages.at(-1);
@@ -119,8 +121,9 @@ export class RowCache {
   }
 
   /**
-   * Keeps a copy of a row that is not here, if it was asked for lately and takes less than an eighth of the cache.
-   * @returns the copy
+   * Caches a row that is not present, if it was requested recently and is smaller than an eighth of the
+   * cache.
+   * @returns the cached copy, if admitted
    */
   offer(key: ByteString, value: Uint8Array): Uint8Array | undefined {
     const hash = this.#keys.hashOf(key);
@@ -128,7 +131,10 @@ export class RowCache {
     return this.#add(key, hash, value);
   }
 
-  /** The key was written. That it was read before does not count: who reads only to write would fill the cache for nothing. */
+  /**
+   * Invalidates a written key and resets its access history, so that read-modify-write workloads do not fill
+   * the cache.
+   */
   delete(key: ByteString): void {
     const hash = this.#keys.hashOf(key);
     this.#asked.forget(hash);

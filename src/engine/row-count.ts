@@ -1,6 +1,6 @@
 /**
- * How many rows there are, without a walk over them. The tree keeps counts; what the rows in memory add to them is found out while
- * nothing is written, or when they are flushed.
+ * Row counts without a scan. The tree keeps exact counts; the effect of memtable rows is determined while
+ * writes are idle or at their flush, and is estimated until then.
  */
 
 import type { RowCount } from '../ports/storage.ts';
@@ -10,13 +10,13 @@ import type { Tree } from './lsm-tree.ts';
 import type { Memtable } from './memtable.ts';
 import { prefixOf } from './prefix.ts';
 
-/** So many rows in memory are looked at, in all tables, for an estimate of what the others add. */
+/** The number of memtable rows to sample for the estimate, across all memtables. */
 const sampleRows = 100;
-/** But not if too many blocks must be read for it. */
+/** Sampling stops early after this many block reads. */
 const sampleReads = 16;
 
 /**
- * Rows whose keys begin with two bytes in one of `ranges`, which are pairs of start and end.
+ * Counts the rows whose two-byte key prefix is in one of `ranges`, given as (start, end) pairs.
  * @param memtables newest first
  */
 export function countRows(
@@ -27,7 +27,7 @@ export function countRows(
 ): RowCount {
   let [rows, uncounted, seen, added] = [0, 0, 0, 0];
   const { numbers } = tree.state.counts;
-  // No more than is asked for: INFO asks for the slot of each database, twice.
+  // Visit only the requested prefixes: INFO asks twice for the slot of each database.
   for (let i = 0; i < ranges.length; i += 2) {
     for (let prefix = ranges[i]!; prefix < ranges[i + 1]!; prefix++) {
       rows += numbers[prefix]!;
@@ -56,7 +56,9 @@ function isIn(ranges: readonly number[], prefix: number): boolean {
   return false;
 }
 
-/** What a row of the first table adds to the count: 1, 0 or -1. @param memtables with what was written before it */
+/**
+ * Returns the effect of a row of the first memtable on the count: 1, 0 or -1. The other memtables are older.
+ */
 function addedBy(
   row: number,
   [newest, ...older]: readonly Memtable[],
@@ -76,7 +78,7 @@ function addedBy(
   return count - (tree.find(key)?.counted ?? 0);
 }
 
-/** Finds out what each row in memory adds to the count. @param memtables newest first */
+/** Determines the effect of every memtable row on the counts. @param memtables newest first */
 export function* settleCounts(memtables: readonly Memtable[], tree: Tree, isCounted: IsCounted): Job {
   for (const [i, memtable] of memtables.entries()) {
     if (memtable.uncounted === 0) continue;

@@ -1,4 +1,4 @@
-/** Writes a run: rows in key order, to as many key tables as it takes. */
+/** Writes a sorted run, splitting it into SSTables. */
 
 import type { ByteString } from '../base/bytes.ts';
 import type { FileMaker } from './file-output.ts';
@@ -13,13 +13,13 @@ export class RunWriter {
   readonly #tables: TableInfo[] = [];
   #writer: TableWriter | undefined;
 
-  /** @param tableBytes a table that is longer is followed by a new one */
+  /** @param tableBytes the target size of an SSTable */
   constructor(files: FileMaker, tableBytes: number) {
     this.#files = files;
     this.#tableBytes = tableBytes;
   }
 
-  /** Adds a row; see `writeRow`. @returns the bytes it takes */
+  /** Adds a row, and returns its encoded size. See `writeRow`. */
   add(
     key: ByteString,
     value: Uint8Array | undefined,
@@ -30,14 +30,14 @@ export class RunWriter {
     return this.#writer.add(key, value, place, counted);
   }
 
-  /** Hands to the disk what has gathered. */
+  /** Writes out buffered data, and ends the SSTable if it is full. */
   *drain(): Job {
     if (this.#writer === undefined) return;
     yield* this.#writer.drain();
     if (this.#writer.bytes >= this.#tableBytes) yield* this.#endTable();
   }
 
-  /** Ends the run, and makes the content of its tables durable. */
+  /** Completes the run and fsyncs its SSTables. */
   *finish(): Job<readonly TableInfo[]> {
     yield* this.#endTable();
     return this.#tables;

@@ -1,6 +1,6 @@
 /**
- * A run: key tables that follow each other, no key twice. While a run is being merged into another, the keys below `from` are
- * there already, and no longer count here.
+ * A sorted run: SSTables with disjoint key ranges, in order. During a compaction, keys below `from` have
+ * already moved to the output run and are ignored here.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -36,7 +36,7 @@ export class Run {
     return this.tables[countUpTo(this.#firsts, key) - 1]?.find(key, hash, passing);
   }
 
-  /** The same run from `from` on, without the tables that end before it. */
+  /** Returns this run restricted to keys from `from` on, without the tables that end earlier. */
   after(from: ByteString): Run {
     return new Run(this.tables.slice(this.tableOf(from)), from);
   }
@@ -46,8 +46,8 @@ export class Run {
   }
 
   /**
-   * The first key at or above `from`, or with `backward` the last one below it, and on from there.
-   * @param isPassing it goes through all there is: what it reads is not worth keeping, and a row is good until the next one
+   * Returns a cursor at the first key at or above `from`, or going `backward`, at the last key below it.
+   * @param bypassCache do not cache blocks; a row is then valid only until the cursor advances
    */
   cursor(from: ByteString, direction: Direction, isPassing = false): RunCursor {
     return new RunCursor(this, from, direction, isPassing);
@@ -55,7 +55,8 @@ export class Run {
 }
 
 /**
- * Finds the newest row of a key, for who asks for many keys in order. A row is good until the next question.
+ * Returns a function that finds the newest row of a key, optimized for lookups in key order. A row is valid
+ * until the next lookup.
  * @param runs newest first
  */
 export function finderOf(runs: readonly Run[], store: number): (key: ByteString) => TableRow | undefined {
@@ -95,7 +96,7 @@ export class RunCursor implements Cursor {
     this.#settle();
   }
 
-  /** The row it stands on. */
+  /** The current row. */
   get row(): TableRow {
     return this.#row!;
   }
@@ -123,7 +124,7 @@ export class RunCursor implements Cursor {
     this.key = key < this.#run.from ? undefined : key;
   }
 
-  /** False behind the last one. */
+  /** Moves to the next block. Returns false at the end of the run. */
   #nextBlock(): boolean {
     const { tables } = this.#run;
     if (this.#isForward) {

@@ -1,41 +1,41 @@
 /**
- * Rows as key tables hold them. A row says where the value of a key is: small values lie beside the key, large ones apart, in the
- * log they were written to, or since they were cleaned in a packed block with their neighbours.
+ * The SSTable row and block format. Small values are inlined. Large ones are separated: the row points into
+ * the WAL file that they were written to or, once rewritten, into a block of a compressed value log file.
  *
- * | bytes | |
+ * | bytes | field |
  * |---|---|
  * | 1 | flags |
- * | 4, 4 | length of the key, of the value |
- * | 4, 4, 4 | for values apart: number of the file, place in it, and the CRC-32 of the value or, if packed, its place in the unpacked block |
- * | 4 | if packed: bytes of the frame |
- * | | the key, then the value, or its first 32 bytes if it is apart |
+ * | 4, 4 | key length, value length |
+ * | 4, 4, 4 | if separated: file number, offset, and the value's CRC-32 or, if in a block, its offset in the uncompressed block |
+ * | 4 | if in a block: the frame size |
+ * | | the key, then the value, or its first 32 bytes if separated |
  *
- * A block of rows ends with the place of each row (2 bytes each) and their number (2 bytes).
+ * A block ends with the offset of each row (2 bytes each) and the row count (2 bytes).
  */
 
 import { type ByteString, type ByteWriter, byteString, readU32 } from '../base/bytes.ts';
 import { VALUE_HEAD_BYTES } from '../ports/storage.ts';
 
 export const ROW_FLAG = {
-  /** The key is deleted: hides older rows. */
+  /** A deletion marker, which shadows older rows. */
   deleted: 1,
   apart: 2,
   packed: 4,
-  /** It counts among the rows that are counted. */
+  /** The row is included in the row counts. */
   counted: 8,
 } as const;
 
-/** Where a value lies that is not in its key table. */
+/** The location of a separated value. */
 export interface ValuePlace {
   readonly file: number;
   readonly at: number;
-  /** CRC-32 of the value, or its place in the unpacked block. */
+  /** The value's CRC-32, or its offset in the uncompressed block. */
   readonly check: number;
-  /** Bytes of the packed frame, or 0: the value lies there as it is. */
+  /** The size of the block's frame, or 0 if the value is stored raw in a former WAL file. */
   readonly frameBytes: number;
 }
 
-/** A block ends with the row that brings it to this length. */
+/** The target block size. A block ends with the row that reaches it. */
 export const TABLE_BLOCK_BYTES = 4096;
 
 const headBytes = 9;
@@ -61,7 +61,7 @@ export class TableRow {
     return (this.flags & ROW_FLAG.apart) !== 0;
   }
 
-  /** 1 if it is counted, else 0. */
+  /** 1 if the row is included in the row counts, otherwise 0. */
   get counted(): number {
     return (this.flags & ROW_FLAG.counted) === 0 ? 0 : 1;
   }
@@ -79,14 +79,14 @@ export class TableRow {
     return byteString(this.block, at, at + this.keyLength);
   }
 
-  /** Where the row ends in its block. */
+  /** The row's end offset in its block. */
   get end(): number {
     return (
       keyAt(this.block, this.start) + this.keyLength + (this.isApart ? VALUE_HEAD_BYTES : this.valueLength)
     );
   }
 
-  /** The value, or the head of one that is apart. */
+  /** The inlined value, or the first bytes of a separated one. */
   get valueBeside(): Uint8Array {
     const at = keyAt(this.block, this.start) + this.keyLength;
     return this.block.subarray(at, at + (this.isApart ? VALUE_HEAD_BYTES : this.valueLength));
@@ -109,7 +109,7 @@ function keyAt(block: Uint8Array, start: number): number {
   return start + headBytes + apartBytes + ((flags & ROW_FLAG.packed) === 0 ? 0 : 4);
 }
 
-/** Writes a row. @param place where its value lies, if that is apart */
+/** Encodes a row. @param pointer the location of its value, if separated */
 export function writeRow(
   out: ByteWriter,
   key: ByteString,
@@ -138,20 +138,20 @@ export function writeRow(
   }
 }
 
-/** The block of no rows. */
+/** An empty block. */
 export const BLOCK_EMPTY: Uint8Array = new Uint8Array(2);
 
 export function rowCountOf(block: Uint8Array): number {
   return (block[block.length - 2]! << 8) | block[block.length - 1]!;
 }
 
-/** Where row `index` of `count` begins. */
+/** Returns the offset of row `index` in a block of `count` rows. */
 export function rowStart(block: Uint8Array, count: number, index: number): number {
   const at = block.length - 2 - 2 * (count - index);
   return (block[at]! << 8) | block[at + 1]!;
 }
 
-/** How many rows of the block have keys below `key`. */
+/** Returns the number of rows in the block with keys below `key`. */
 export function rowsBelow(block: Uint8Array, key: ByteString): number {
   const count = rowCountOf(block);
   let low = 0;
@@ -164,7 +164,7 @@ export function rowsBelow(block: Uint8Array, key: ByteString): number {
   return low;
 }
 
-/** Byte order of the key of the row at `start` and of `key`. */
+/** Compares the key of the row at `start` with `key`, bytewise. */
 export function compareKey(block: Uint8Array, start: number, key: ByteString): number {
   const at = keyAt(block, start);
   const length = readU32(block, start + 1);

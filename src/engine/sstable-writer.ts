@@ -1,4 +1,4 @@
-/** Writes a key table, row by row in key order. */
+/** Builds an SSTable from rows added in key order. */
 
 import { type ByteString, ByteWriter } from '../base/bytes.ts';
 import { murmur3 } from '../base/murmur3.ts';
@@ -9,7 +9,7 @@ import type { Job } from './job.ts';
 import type { BlockIndex, TableInfo } from './sstable.ts';
 import { TABLE_BLOCK_BYTES, type TableRow, type ValuePlace, writeRow } from './sstable-row.ts';
 
-/** Put in the filter in one piece of work. */
+/** Hashes added to the Bloom filter per job step. */
 const hashesEach = 4000;
 
 export class TableWriter {
@@ -29,12 +29,12 @@ export class TableWriter {
     return this.#hashes.length;
   }
 
-  /** Bytes written so far, but for index and filter. */
+  /** The size so far, excluding index and filter. */
   get bytes(): number {
     return this.#output.size + this.#block.length;
   }
 
-  /** Adds a row; see `writeRow`. @returns the bytes it takes */
+  /** Adds a row, and returns its encoded size. See `writeRow`. */
   add(
     key: ByteString,
     value: Uint8Array | undefined,
@@ -47,7 +47,7 @@ export class TableWriter {
     return this.#end(start);
   }
 
-  /** Adds a row of another table as it is. */
+  /** Copies an encoded row from another SSTable. */
   copy(key: ByteString, { block, start, end }: TableRow): void {
     this.#begin(key);
     const out = this.#block;
@@ -59,12 +59,12 @@ export class TableWriter {
     this.#end(at);
   }
 
-  /** Hands to the disk what has gathered. */
+  /** Writes out buffered data. */
   drain(): Job {
     return this.#output.drain();
   }
 
-  /** Ends the table and makes its content durable; its name is not yet. */
+  /** Writes the index and the filter, and fsyncs the file, but not the directory. */
   *finish(): Job<TableInfo> {
     this.#endBlock();
     const output = this.#output;

@@ -1,7 +1,8 @@
 /**
- * Key tables: rows in key order, in blocks of some 4 KiB, each with a checksum; behind them an index with the first key of each
- * block, and a Bloom filter. Index and filter are held in memory, some 2 bytes a row. If they are damaged they are made anew from
- * the blocks. A damaged block costs the rows in it: it is reported once, and is empty from then on.
+ * The SSTable reader. An SSTable is a sequence of checksummed data blocks of about 4 KiB, followed by an
+ * index of each block's first key and a Bloom filter. Index and filter stay in memory (about 2 bytes per
+ * row), and are rebuilt from the blocks if damaged. A damaged data block loses its rows: it is reported once,
+ * and reads as empty afterwards.
  */
 
 import { ByteReader, type ByteString, byteString } from '../base/bytes.ts';
@@ -15,33 +16,33 @@ import { countUpTo } from './ordered-keys.ts';
 import type { PassingBlock } from './passing-block.ts';
 import { BLOCK_EMPTY, compareKey, rowCountOf, rowStart, rowsBelow, TableRow } from './sstable-row.ts';
 
-/** A table as the manifest knows it. */
+/** An SSTable's entry in the manifest. */
 export interface TableInfo {
   readonly number: number;
   readonly bytes: number;
-  /** Where the blocks end and the index begins. */
+  /** The offset of the index, which follows the data blocks. */
   readonly indexAt: number;
 }
 
-/** The number of a table, and the place of a block in it. */
+/** A table number and a block offset. */
 export type DamagedBlock = readonly [number, number];
 
-/** What tables need of the store they belong to. */
+/** The services that an SSTable needs from its store. */
 export interface TableHost {
   readonly store: number;
-  /** Blocks read lately, by table and place. */
+  /** The block cache. */
   readonly blocks: Cache<number, Uint8Array>;
-  /** Reads of files for rows. */
+  /** The number of file reads for rows. */
   fileReads: number;
   /**
-   * Somebody looked for rows in a damaged block.
-   * @param at its place; undefined if it was missed when the index was made anew
-   * @param isNews it is found to be damaged only now
+   * Called when a read hits a damaged block.
+   * @param at the block's offset; undefined if it was skipped while rebuilding the index
+   * @param isNew the damage was not known before
    */
   damageMet(table: Table, at: number | undefined, isNews: boolean): void;
 }
 
-/** The blocks of a table: the first key of each, where it lies, how long it is. */
+/** The first key, offset and size of each data block. */
 export interface BlockIndex {
   readonly firsts: ByteString[];
   readonly ats: number[];
@@ -51,9 +52,9 @@ export interface BlockIndex {
 export class Table {
   readonly info: TableInfo;
   readonly file: DiskFile;
-  /** Places of the blocks that are damaged. */
+  /** The offsets of damaged blocks. */
   readonly damaged: Set<number> = new Set();
-  /** Its index was made anew, and blocks were missed. */
+  /** True if the index was rebuilt and damaged blocks were skipped. */
   hasGaps = false;
   readonly #host: TableHost;
   readonly #salt: number;
@@ -71,7 +72,7 @@ export class Table {
     this.#filter = filter;
   }
 
-  /** Opens a table that is there. @throws CodedError if it cannot be opened or read at all */
+  /** Opens an existing SSTable. @throws CodedError if it cannot be opened or read at all */
   static open(disk: Disk, host: TableHost, info: TableInfo): Table {
     const file = disk.open(fileName('keys', info.number));
     const walk = new FrameWalk(file, saltOf(host.store, info.number), info.indexAt, info.bytes);
@@ -91,7 +92,7 @@ export class Table {
     return this.#blocks.firsts[0] ?? '';
   }
 
-  /** Bytes in memory. */
+  /** Approximate memory use of index and filter. */
   get bytesMemory(): number {
     return this.#filter.length + this.#blocks.ats.length * 80;
   }
@@ -100,7 +101,7 @@ export class Table {
     return this.#blocks.ats.length;
   }
 
-  /** @param passing see `block` */
+  /** Looks up a key. @param scratch see `block` */
   find(key: ByteString, hash: number, passing?: PassingBlock): TableRow | undefined {
     if (!mayHold(this.#filter, hash)) return undefined;
     const index = this.blockOf(key);
@@ -113,13 +114,13 @@ export class Table {
   }
 
   /**
-   * The rows of a block; none if it is damaged.
-   * @param passing where it goes instead of the cache if somebody passes through many blocks; it is good until the next one
+   * Returns a data block, which is empty if damaged.
+   * @param scratch a buffer to use instead of the block cache; the block is then valid until its next use
    */
   block(index: number, passing?: PassingBlock): Uint8Array {
     const at = this.#blocks.ats[index]!;
     const name = this.#cacheBase + index;
-    // Also if it is still in memory: the worker did not see its rows, and the accounts are made without them.
+    // Even if the block is still cached: the worker could not read its rows, so the accounting omits them.
     if (this.damaged.has(at)) return this.damageMet(at);
     const kept = this.#host.blocks.get(name);
     if (kept !== undefined) return kept;
@@ -134,7 +135,7 @@ export class Table {
     return frame.payload;
   }
 
-  /** Notes that a block is damaged, and tells the host; see `TableHost`. @returns what is left of it */
+  /** Marks a block as damaged and notifies the host. Returns an empty block to use in its place. */
   damageMet(at: number | undefined): Uint8Array {
     const isKnown = at === undefined ? this.hasGaps : this.damaged.has(at);
     if (at === undefined) this.hasGaps = true;
@@ -143,10 +144,10 @@ export class Table {
     return BLOCK_EMPTY;
   }
 
-  /** The block in which `key` is, if it is here. */
+  /** Returns the index of the only block that can contain `key`. */
   blockOf(key: ByteString): number {
     const { firsts } = this.#blocks;
-    // Jobs ask in the order of the keys.
+    // Jobs look up keys in order, so try the previous block first.
     const last = this.#blockLast;
     const next = firsts[last + 1];
     if (firsts[last]! <= key && (next === undefined || key < next)) return last;
@@ -166,7 +167,7 @@ function indexOf(reader: ByteReader): BlockIndex {
   return blocks;
 }
 
-/** Index and filter from the blocks themselves. Those that are damaged are not in it. */
+/** Rebuilds the index and the filter from the intact data blocks. */
 function indexAnew(
   file: DiskFile,
   store: number,

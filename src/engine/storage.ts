@@ -1,8 +1,10 @@
 /**
- * The storage engine: a log-structured tree of keys behind the storage port. `docs/internals/storage-engine.md` tells how it works.
+ * The storage engine: an LSM tree with key-value separation, behind the storage port. See
+ * `docs/internals/storage-engine.md`.
  *
- * A write goes to the commit log and to a table in memory. When the log is full, its rows are flushed to the tree; runs of the tree
- * are merged, and files with many dead values are cleaned. The worker does that, and writes are slowed when it falls behind.
+ * A write goes to the write-ahead log (WAL) and a memtable. When a WAL file is full, its memtable is flushed
+ * to SSTables. Compaction merges sorted runs, and value-log garbage collection (GC) rewrites files with many
+ * dead values. A worker runs these jobs, and writes are throttled when it falls behind.
  */
 
 import { assert } from '../base/assert.ts';
@@ -47,40 +49,43 @@ export interface EngineOptions {
   readonly random: Random;
   readonly log: Log;
   readonly compression: Compression;
-  /** Calls `run` on a later turn, after inputs that are at hand. */
+  /** Schedules `run` for a later event-loop iteration, after pending input. */
   readonly later: (run: () => void) => void;
-  /** Calls `run` in about a millisecond; see `CommitLogOptions`. */
+  /** Schedules `run` in about a millisecond; see `WriteAheadLogOptions`. */
   readonly soon?: (run: () => void) => void;
   /** See `JobRunner`. */
   readonly clock?: () => number;
-  /** Length of a commit log, and about that of other files. */
+  /** The size of a WAL file. Other file sizes derive from it. */
   readonly logBytes?: number;
-  /** With more live bytes the store is a large one; see `largeLogs`. */
+  /** Live bytes above which the store counts as large; see `largeStoreWalFiles`. */
   readonly largeBytes?: number;
-  /** Memory for blocks, and for rows, that were read lately. */
+  /** The sizes of the block cache and the row cache. */
   readonly blockCacheBytes?: number;
   readonly rowCacheBytes?: number;
-  /** Bytes of writes that may wait; more are refused. */
+  /** The maximum bytes of queued writes; further writes are rejected. */
   readonly queueBytesMax?: number;
-  /** Which rows `countRows` counts; all if left out. */
+  /** Selects the rows that `countRows` counts. Defaults to all. */
   readonly isCounted?: IsCounted;
-  /** Who flushes, merges and cleans, on the same files and counting the same rows. If left out, this thread does, on later turns. */
+  /**
+   * Runs the background jobs, with the same files and the same `isCounted`. By default they run on this
+   * thread.
+   */
   readonly worker?: JobWorker;
-  /** The engine failed for good, and says why. */
+  /** Called with the reason when the engine fails permanently. */
   readonly onFail?: (failure: string) => void;
 }
 
 type Done = (error?: CodedError) => void;
 
-/** Written and deleted to see whether there is space. */
+/** A key that is written and deleted to probe for free space. */
 const spaceKey: ByteString = '\xff\x00space';
-/** Logs in memory, with the one being written, beyond which writes wait for flushes. */
+/** Writes stall with more memtables than this, including the active one. */
 const logsMax = 4;
-/** Cost of the work that this thread does on a turn. */
+/** The job cost that the main thread spends per iteration. */
 const turnCost = 200;
 
 export class EngineStorage implements Storage {
-  /** The library that did this before gave the name by which configurations and INFO know it. */
+  /** The engine's name in INFO and in the configuration. */
   readonly engine = 'disk';
   readonly durable = true;
   onReopened: (() => void) | undefined = undefined;
@@ -98,23 +103,23 @@ export class EngineStorage implements Storage {
   readonly #rows: RowCache;
   readonly #keys: KeyWords;
   readonly #slab: Slab = new Slab();
-  /** Logs that are not flushed, newest first. */
+  /** The unflushed WAL files with their memtables, newest first. */
   #logs: LogInMemory[];
-  /** The one that is being written. */
+  /** The active WAL file. */
   #current: LogInMemory | undefined;
-  /** What was found is being made durable; until then nothing is written. */
+  /** True until the recovered state is durable. Writes wait meanwhile. */
   #isOpening = true;
   readonly #tidy: () => Job;
   #failure: CodedError | undefined;
   #isClosing = false;
-  /** Who waits for the engine to be closed. */
+  /** The callback of `close`. */
   #onClosed: Done = () => {};
   #isAwake = false;
-  /** A job found no space: none is begun until the next tick. */
+  /** A job ran out of disk space, so none starts before the next tick. */
   #isWithoutSpace = false;
-  /** The log says that there is no space. */
+  /** The `storage-full` alarm has been logged and not cleared. */
   #isFullTold = false;
-  /** The manifest does not know yet what is lost, or that it was noted. */
+  /** The loss state has changed since the manifest was last written. */
   #isNoteDue = false;
   readonly #pace: Pace;
   /** Rows written since the last tick. */
@@ -124,12 +129,16 @@ export class EngineStorage implements Storage {
   #getsFromFiles = 0;
   #stalls = 0;
   #isStopped = true;
-  /** Until the first turn the owner finds out what there is: damage it meets is told by `loss`, and stops nothing. */
+  /**
+   * True until the first iteration. Damage found by the node's startup reads is reported through `loss`, and
+   * fails no read.
+   */
   #isFirstTurn = true;
 
   /**
-   * Opens the store on a disk, or makes one on an empty disk.
-   * @throws CodedError `corrupt` if nothing can be read of what is there, `unsupported`, `storage-failed`, `storage-full`
+   * Opens the store, or creates one on an empty disk.
+   * @throws CodedError `corrupt` if the existing store is unreadable, `unsupported`, `storage-failed`,
+   *   `storage-full`
    */
   constructor(options: EngineOptions) {
     const { disk, blockCacheBytes = 64 * mebibyte, rowCacheBytes = 64 * mebibyte } = options;
@@ -176,7 +185,7 @@ export class EngineStorage implements Storage {
       onFail: (error) => this.#fail(error),
       soon: options.soon,
     });
-    // Who opens the store reads what is lost from `loss`.
+    // A loss found while opening needs no callback: the caller reads `loss`.
     this.#tree.isLossUntold = false;
     if (found.isLossNew) this.#lossFound();
     this.#wake();
@@ -215,7 +224,7 @@ export class EngineStorage implements Storage {
     if (row?.isDeleted === false) value = isHeadEnough ? row.valueBeside : this.#tree.valueOf(row, true);
     if (this.#tree.fileReads > reads) this.#getsFromFiles++;
     if (value === undefined || isHeadEnough) return value;
-    // The memory that it was read to is used again.
+    // Copy the value, because the scratch buffer is reused.
     return this.#rows.offer(key, value) ?? this.#slab.copy(value);
   }
 
@@ -242,14 +251,14 @@ export class EngineStorage implements Storage {
       }
       done(error, entries);
     };
-    // Behind everything handed in before.
+    // An empty write acts as a barrier behind all earlier batches.
     if (this.#log.hasWaiting) this.#log.write([], 'interval', read);
     else read();
   }
 
   /**
-   * Entries of a stretch at once, without the batches that wait for the disk.
-   * @param direction `backward`: the last ones, the greatest key first
+   * Reads a range synchronously, ignoring batches that are still queued for the WAL.
+   * @param direction `backward` returns the last entries, in descending order
    * @throws CodedError
    */
   readRange(query: RangeQuery, direction: Direction = 'forward'): StorageEntry[] {
@@ -262,7 +271,7 @@ export class EngineStorage implements Storage {
     return countRows(this.#memtables(), this.#tree, this.#isCounted, ranges);
   }
 
-  /** To be called about once a second: makes durable what is not yet, and looks whether there is space again. */
+  /** Call about once a second. Fsyncs the WAL and, if the disk was full, probes for space. */
   tick(): void {
     if (this.#failure !== undefined || this.#isClosing) return;
     this.#log.tick();
@@ -277,8 +286,8 @@ export class EngineStorage implements Storage {
     const { bytesRefused } = this.#log;
     const isFull = bytesRefused > 0;
     if (isFull) {
-      // Somebody may wait for the word that there is some, and write nothing until then.
-      // It takes as much as was refused, and no more: else what counts as refused would grow with each try.
+      // The node may write nothing until it is told that there is space, so the engine has to probe. The
+      // probe is exactly as large as the rejected write, or `bytesRejected` would grow with each attempt.
       const value = new Uint8Array(Math.max(0, bytesRefused - 2 * (LOG_ROW_BYTES + spaceKey.length)));
       const probe = [
         { key: spaceKey, value },
@@ -332,7 +341,7 @@ export class EngineStorage implements Storage {
   }
 
   #closeFiles(error: CodedError | undefined): void {
-    // Who hears of an earlier question may ask the next one before it hears of the end.
+    // The callback of an earlier operation may issue another one before `close` completes.
     this.#failure ??= new CodedError('unavailable', 'fail', 'the store is closed');
     this.#log.close();
     this.#tree.close();
@@ -340,7 +349,7 @@ export class EngineStorage implements Storage {
     this.#dispatcher.whenStopped(() => this.#onClosed(error));
   }
 
-  // ---- writing ----
+  // ---- writes ----
 
   #logBegun(log: number, file: DiskFile, before: LogEnd): void {
     if (this.#current !== undefined) this.#current.end = before;
@@ -350,7 +359,7 @@ export class EngineStorage implements Storage {
     this.#wake();
   }
 
-  /** Shows rows that are in the log now. */
+  /** Inserts rows that were just written to the WAL into the memtable. */
   #apply(rows: readonly StorageWrite[], memory: LogMemory, start: number): void {
     const { memtable } = this.#current!;
     let at = start;
@@ -370,7 +379,7 @@ export class EngineStorage implements Storage {
     this.#wake();
   }
 
-  /** Writes are stopped while too many logs are in memory, and while there is too much that could be cleaned. */
+  /** Stalls writes while there are too many memtables, or too much garbage that can be reclaimed. */
   #hold(): void {
     const isTooMuch = this.#fullness() > 1 && this.#cleaning() !== undefined;
     const mustWait = this.#logs.length > logsMax || isTooMuch;
@@ -381,7 +390,7 @@ export class EngineStorage implements Storage {
     this.#log.proceed();
   }
 
-  /** How much of the room is taken between where cleaning begins, 0, and where writes are stopped, 1. */
+  /** Returns the space pressure: 0 where value-log GC starts, 1 where writes stall. */
   #fullness(): number {
     const { clean: from, wait: to } = spaceTargets(this.#tree.state.liveBytes, this.#logBytes);
     return (this.#bytesDisk() - this.#tree.bytesTwice - from) / (to - from);
@@ -409,7 +418,7 @@ export class EngineStorage implements Storage {
     this.#wake();
   }
 
-  /** An answer for which no damaged block was needed that the owner has not heard of. */
+  /** Runs a read, and throws if it hit damage that has not been reported to the node yet. */
   #undamaged<T>(read: () => T): T {
     const before = this.#tree.damageMetCount;
     const answer = read();
@@ -420,13 +429,13 @@ export class EngineStorage implements Storage {
   #tellLoss(): void {
     if (!this.#tree.isLossUntold) return;
     this.#tree.isLossUntold = false;
-    // What ranges do not show any more, `get` must not either: the owner counts by both.
+    // `get` must not return rows that range reads no longer see, because the node's counts rely on both.
     this.#rows.clear();
     this.#events.write('alarm', 'storage-loss-found', { loss: this.#tree.loss });
     this.onReopened?.();
   }
 
-  // ---- work beside the requests ----
+  // ---- background jobs ----
 
   #wake(): void {
     if (this.#isAwake || (this.#isClosing && !this.#isOpening)) return;
@@ -484,13 +493,13 @@ export class EngineStorage implements Storage {
     });
   }
 
-  /** What frees most space, if there is less than there should be. */
+  /** Returns the job that reclaims the most space, if disk use is above its target. */
   #cleaning(): Work | undefined {
     const isDue = this.#bytesDisk() > spaceTargets(this.#tree.state.liveBytes, this.#logBytes).clean;
     return isDue ? nextCleaning(this.#tree, this.#logBytes) : undefined;
   }
 
-  /** A job ended with an error: without space it is tried again later. */
+  /** Handles a failed job. A full disk is retried later; any other error is fatal. */
   #jobFailed(error: unknown): void {
     if (!(error instanceof CodedError)) throw error;
     if (error.code !== 'storage-full') {
@@ -509,7 +518,7 @@ export class EngineStorage implements Storage {
     return this.#tree.bytesDisk + this.#logBytesInMemory();
   }
 
-  /** Of the logs that are not flushed. */
+  /** Returns the total size of the unflushed WAL files. */
   #logBytesInMemory(): number {
     let bytes = 0;
     for (const log of this.#logs) bytes += (log === this.#current ? this.#log : log).end.bytes;

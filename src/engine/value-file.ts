@@ -1,4 +1,7 @@
-/** Files that hold values for key tables: logs that were flushed, and packed blocks made by cleaning. */
+/**
+ * The reader of value log files, which hold the separated values: flushed WAL files, and files of compressed
+ * blocks.
+ */
 
 import { crc32 } from '../base/crc32.ts';
 import { CodedError } from '../base/errors.ts';
@@ -9,28 +12,28 @@ import type { ValueFileInfo } from './manifest.ts';
 import { PassingBlock } from './passing-block.ts';
 import type { ValuePlace } from './sstable-row.ts';
 
-/** Packs blocks of values. What it gives must tell by itself how to unpack it. */
+/** Compresses value blocks. The output must identify its own codec. */
 export interface Compression {
   pack(bytes: Uint8Array): Uint8Array;
   /**
-   * @param length of what was packed
-   * @param into where it goes; longer than `length`
-   * @returns the part of `into` that it takes
-   * @throws if it cannot be unpacked; CodedError if that is not the fault of the bytes
+   * @param length the uncompressed length
+   * @param into the output buffer; longer than `length`
+   * @returns the filled part of `into`
+   * @throws if decompression fails; a CodedError if the cause is not corrupt input
    */
   unpack(packed: Uint8Array, length: number, into: Uint8Array): Uint8Array;
 }
 
-/** What reading values needs of the store. */
+/** The services that reading values needs from the store. */
 export interface ValueHost {
-  /** Blocks read lately. */
+  /** The block cache. */
   readonly blocks: Cache<number, Uint8Array>;
   readonly compression: Compression;
-  /** Reads of files for rows. */
+  /** The number of file reads for rows. */
   fileReads: number;
 }
 
-/** Frames with packed blocks, which are needed until they are unpacked. */
+/** Holds a compressed frame until it is decompressed. */
 const packed = new PassingBlock();
 
 export class ValueFile {
@@ -51,21 +54,22 @@ export class ValueFile {
     this.#cacheBase = cacheBase;
   }
 
-  /** The same file with other figures. */
+  /** Returns a handle to the same open file with updated accounting. */
   with(store: number, info: ValueFileInfo): ValueFile {
     return new ValueFile(info, this.file, store, this.#cacheBase);
   }
 
-  /** Bytes on disk that would be free if only what counts were there. */
+  /** The estimated disk bytes that garbage collection would free. */
   get deadBytes(): number {
     const { bytes, liveBytes, rowBytes } = this.info;
     return bytes * (1 - liveBytes / Math.max(1, rowBytes));
   }
 
   /**
-   * @param into where a value may go that is not packed, at least as long: it is good until the next one then
-   * @param passing where a value goes, or a packed block instead of the cache: the same
-   * @throws CodedError `corrupt` if the bytes are not those that were written
+   * Reads a value. If a buffer is given, the result is valid until that is reused.
+   * @param into a buffer for a raw value, at least `length` bytes
+   * @param scratch a buffer for a raw value, or for a block instead of the block cache
+   * @throws CodedError `corrupt` on a checksum mismatch
    */
   read(
     { at, check, frameBytes }: ValuePlace,
@@ -107,9 +111,9 @@ export class ValueFile {
 }
 
 /**
- * The rows in a frame of values, in other memory than the frame; undefined if they cannot be unpacked.
- * @param passing where they go; else to memory of their own
- * @throws CodedError if nothing here can unpack such a frame
+ * Copies or decompresses a value block out of its frame. Returns undefined if it is corrupt.
+ * @param scratch the output buffer; by default a new one is allocated
+ * @throws CodedError if the block's codec is unavailable
  */
 export function unpacked(
   { payload, number }: { payload: Uint8Array; number: number },

@@ -1,9 +1,10 @@
 /**
- * Cleaning: the values of some files that still count are moved to a new one, packed, in the order of their keys; then the files are
- * removed. Only what passes its checksum is moved. A file with damage stays, for what could not be read may be wanted.
+ * Value-log garbage collection: rewrites the live values of the victim files into a new file, compressed and
+ * in key order, after which the victims are deleted. Only values that pass their checksum are moved. A
+ * damaged file is kept, because its unreadable values may still be live.
  *
- * First the keys in the files are gathered, and which rows count is then looked up in their order: in a large store each question
- * out of order would read a block of its own.
+ * The victims' keys are collected first, and then checked for liveness in key order. In a large store, each
+ * unordered lookup would read its own block.
  */
 
 import { type ByteString, byteString } from '../base/bytes.ts';
@@ -22,18 +23,18 @@ import { finderOf } from './run.ts';
 import type { TableRow } from './sstable-row.ts';
 import { type Compression, unpacked, type ValueFile, type ValueHost } from './value-file.ts';
 
-/** Fields of a row in a file to be cleaned, whether it counts or not, in the order in which they are filled; see `PackedRows`. */
+/** The fields of a candidate row, in the order of `PackedRows.fill`. */
 const VICTIM = 1;
-/** Where its frame lies, if that is packed or may be. */
+/** The offset of its frame, which identifies the block if it is in one. */
 const FRAME = 2;
-/** Where its value lies: in the file, or in the unpacked frame. */
+/** The value's offset in the file, or in the uncompressed block. */
 const AT = 3;
 const KEY = 4;
 const KEY_LENGTH = 5;
 
 const keysPageBits = 20;
 
-/** The rows in the files, and their keys as bytes, for there may be half a million. */
+/** The victims' rows, live or dead. Keys are stored as bytes, because there may be half a million. */
 class LyingRows extends PackedRows {
   readonly #keys: Uint8Array[] = [];
   #keysEnd = 0;
@@ -42,7 +43,7 @@ class LyingRows extends PackedRows {
     super(5);
   }
 
-  /** @param key the key lies in `bytes` up to `end` */
+  /** @param key the key's start offset in `bytes`; it ends at `end` */
   addRow(bytes: Uint8Array, key: number, end: number, victim: number, frame: number, at: number): void {
     const length = end - key;
     const row = this.add((length > 0 ? bytes[key]! << 8 : 0) | (length > 1 ? bytes[key + 1]! : 0));
@@ -56,7 +57,7 @@ class LyingRows extends PackedRows {
     return byteString(this.#keys[at >>> keysPageBits]!, start, start + this.get(row, KEY_LENGTH));
   }
 
-  /** @returns the page and the place in it */
+  /** Copies a key, and returns its page and offset. */
   #keep(from: Uint8Array, key: number, length: number): number {
     const last = this.#keys.at(-1);
     if (last === undefined || this.#keysEnd + length > last.length) {
@@ -72,16 +73,16 @@ class LyingRows extends PackedRows {
   }
 }
 
-/** Packed blocks that are being emptied: they are needed for a moment only. */
+/** The size of the cache for the victims' blocks, which are needed only briefly. */
 const blocksBytes = 1024 * 1024;
-/** Memory for a value that is moved; it grows if one is longer. */
+/** The initial size of the buffer for a value being moved. */
 const valueBytes = 64 * 1024;
-/** Cost of a piece of work. */
+/** The job yields after this much cost. */
 const pieceCost = 50;
 
 export interface Cleaned {
   readonly tree: TreeInfo;
-  /** Numbers of the files that stay, since something in them could not be read. */
+  /** The victims that are kept because they contain unreadable data. */
   readonly damagedFiles: readonly number[];
 }
 
@@ -136,7 +137,10 @@ export function* clean(context: JobContext, victims: readonly ValueFile[]): Job<
   };
 }
 
-/** Gathers the rows of a file whose values lie apart, by the first two bytes of their keys. @returns whether all of it could be read */
+/**
+ * Collects the separated values of a victim, grouped by key prefix. Returns false if part of the file is
+ * unreadable.
+ */
 function* gather(compression: Compression, victim: ValueFile, index: number, rows: LyingRows): Job<boolean> {
   const { file, salt, info } = victim;
   const walk = new FrameWalk(file, salt, info.isLog ? LOG_BEGIN : 0, info.bytes);
@@ -164,7 +168,7 @@ function rowsOf(frame: Frame, compression: Compression): Uint8Array | undefined 
   return frame.kind === FRAME_KIND.values ? unpacked(frame, compression) : new Uint8Array(0);
 }
 
-/** Whether the newest row of a key is the one that lies there. */
+/** Returns true if the key's newest row points to this location, that is, the value is live. */
 function isAt(row: TableRow, { info }: ValueFile, frame: number, at: number): boolean {
   if (!row.isApart) return false;
   const { place } = row;
@@ -172,7 +176,7 @@ function isAt(row: TableRow, { info }: ValueFile, frame: number, at: number): bo
   return place.frameBytes === 0 ? place.at === at : place.at === frame && place.check === at;
 }
 
-/** Undefined if it is damaged. @param into where it may go */
+/** Reads a value, using `into` if possible. Returns undefined if it is damaged. */
 function readValue(
   row: TableRow,
   file: ValueFile,

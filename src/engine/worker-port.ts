@@ -1,8 +1,9 @@
 /**
- * The port of the worker, which flushes, merges and cleans: one task at a time, each of which makes the next state of the tree.
+ * The interface to the background worker, which runs memtable flushes, compactions and value-log GC. It runs
+ * one task at a time, and each task produces the next tree state.
  *
- * Tasks and reports are plain data, so that they can go to another thread. Nothing else is shared but the files, and of these the
- * worker reads only what never changes. It is a port of the engine alone, and so stands here.
+ * Tasks and reports are plain data, so they can cross threads. The threads share only immutable files. This
+ * port is private to the engine, and is therefore not in `src/ports/`.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -13,23 +14,29 @@ import type { TreeInfo, ValueFileInfo } from './manifest.ts';
 import type { DamagedBlock } from './sstable.ts';
 
 export interface JobWorker {
-  /** Begins a task; the one before it has ended. Reports come on later turns, in order, and the last is an `Ending`. */
+  /**
+   * Starts a task; the previous one must have ended. Reports arrive in order in later iterations, ending with
+   * a `TaskResult`.
+   */
   run(task: Task, tell: (report: Report) => void): void;
-  /** Ends the task under way where it stands: no more is told of it. After `done` no file is made. Nothing may be called after it. */
+  /**
+   * Aborts the current task without further reports. No file is created after `done`, and no calls may
+   * follow.
+   */
   close(done: () => void): void;
 }
 
-/** The newest row of a key in a log. */
+/** The newest row of a key in a WAL file. */
 export interface LogRow {
   readonly key: ByteString;
-  /** Undefined if the key is deleted. */
+  /** Undefined for a deletion. */
   readonly value: Uint8Array | undefined;
-  /** Where the value lies in the log. */
+  /** The value's offset in the WAL file. */
   readonly at: number;
 }
 
 export type Work =
-  /** Of a log that is durable. Its rows are read from the file, unless they are given. */
+  /** Flushes a durable WAL file. Its rows are read from the file unless `rows` is given. */
   | {
       readonly kind: 'flush';
       readonly end: LogEnd;
@@ -43,34 +50,40 @@ export interface Task {
   readonly work: Work;
   readonly store: number;
   readonly tree: TreeInfo;
-  /** What is known to be damaged. */
+  /** The blocks known to be damaged. */
   readonly damaged: readonly DamagedBlock[];
-  /** No file of a job has this number, or a greater one. */
+  /** A number above that of every existing job file. */
   readonly fileNumberLeast: number;
-  /** A table that is longer is followed by a new one. */
+  /** The target size of an SSTable. */
   readonly tableBytes: number;
-  /** What the files of the tree take, with the log if one is flushed: a job has no more than that to read. */
+  /** The size of the tree's files, plus the WAL file being flushed: an upper bound on the job's input. */
   readonly storeBytes: number;
 }
 
 export type Ending =
-  /** The content of the new files is durable, their names are not. `damagedFiles`: value files that could not be cleaned. */
+  /**
+   * The new files are fsynced, but the directory is not. `damagedFiles` are value log files that GC had to
+   * keep.
+   */
   | { readonly kind: 'done'; readonly tree: TreeInfo; readonly damagedFiles: readonly number[] }
-  /** Not all commits of the log to flush could be read; no file was made. */
+  /** The WAL file to flush is damaged. No file was created. */
   | { readonly kind: 'log-damaged' }
-  /** By an error of the disk. Files may be left. */
+  /** A disk error. Output files may remain. */
   | { readonly kind: 'failed'; readonly code: ErrorCode; readonly message: string }
-  /** The thread is gone, and a task can be given again. Files may be left. */
+  /** The worker thread died, and the task can be retried. Output files may remain. */
   | { readonly kind: 'abandoned' };
 
 export type Report =
-  /** Work was done and bytes were written since the last such report. Without `hasMore` the worker waits for the disk, or is at the end. */
+  /**
+   * Cost spent and bytes written since the last report. `hasMore` is false if the worker is waiting for I/O
+   * or has finished.
+   */
   | {
       readonly kind: 'progress';
       readonly cost: number;
       readonly bytesWritten: number;
       readonly hasMore: boolean;
     }
-  /** Rows of a key table are lost; see `TableHost`. */
+  /** A damaged SSTable block was found; see `SSTableHost`. */
   | { readonly kind: 'damage'; readonly table: number; readonly at: number | undefined }
   | Ending;

@@ -1,6 +1,7 @@
 /**
- * The worker on the thread it is made on: carries out tasks in small pieces on later turns. A worker thread runs this too
- * (`src/adapters/storage/engine-thread.ts`), so the simulation steps through the same jobs and the same messages.
+ * Runs background tasks on the current thread, in small steps across event-loop iterations. The worker thread
+ * uses this class too (`src/adapters/storage/engine-thread.ts`), so the simulation exercises the same jobs
+ * and messages.
  */
 
 import { assert } from '../base/assert.ts';
@@ -27,21 +28,21 @@ export interface LocalWorkerOptions {
   readonly disk: Disk;
   readonly compression: Compression;
   readonly isCounted: IsCounted;
-  /** Calls `run` on a later turn. */
+  /** Schedules `run` for a later event-loop iteration. */
   readonly later: (run: () => void) => void;
   /** See `JobRunner`. */
   readonly clock?: () => number;
-  /** Cost of the work done on a turn; if left out, little enough to share the thread with requests. */
+  /** The job cost to spend per iteration. The default is small enough to share the thread with requests. */
   readonly turnCost?: number;
 }
 
-/** A task under way. */
+/** The task in progress. */
 interface Begun {
   readonly tell: (report: Report) => void;
   readonly files: FileMaker;
-  /** Logs and value files that it reads. */
+  /** The WAL and value log files that it has open. */
   readonly opened: DiskFile[];
-  /** Until the runner has taken it. */
+  /** Set until the runner takes it. */
   job: Job | undefined;
   bytesTold: number;
   ending: Ending | undefined;
@@ -52,7 +53,7 @@ export class LocalWorker implements JobWorker {
   readonly #runner: JobRunner;
   #view: Pick<JobContext, 'host' | 'tables'> | undefined;
   #begun: Begun | undefined;
-  /** Logs are read to the same memory: the system would have to hand out new pages for each. */
+  /** A reused buffer for reading WAL files, which avoids faulting in new pages for each. */
   #logMemory: Uint8Array = new Uint8Array(0);
 
   constructor(options: LocalWorkerOptions) {
@@ -92,7 +93,7 @@ export class LocalWorker implements JobWorker {
       begun.bytesTold = files.bytesWritten;
       if (ending === undefined && hasMore) this.#wake();
       tell({ kind: 'progress', cost, bytesWritten, hasMore: ending === undefined && hasMore });
-      // Who heard of that may have closed the worker.
+      // The report's handler may have closed the worker.
       if (ending === undefined || this.#begun !== begun) return;
       this.#endTask();
       tell(ending);
@@ -149,10 +150,12 @@ export class LocalWorker implements JobWorker {
   }
 
   #readLog(file: DiskFile, store: number, end: LogEnd, tableBytes: number): Job<Memtable | undefined> {
-    // Logs differ by their last commit. If a huge one made it twice as long as a log, which is four tables, the memory is not kept.
+    // WAL file sizes vary with their last commit. Do not retain the buffer for a file of twice the normal
+    // size (normal is four SSTables).
     const bytes = Math.ceil(1.1 * end.bytes);
     if (bytes > 8 * tableBytes) return readFullLog(file, store, end, new Uint8Array(end.bytes));
-    // Shared with nobody: V8 lets garbage gather in proportion to what a thread holds, and does not count such memory.
+    // Not actually shared. V8 lets garbage grow in proportion to a thread's memory, but does not count a
+    // SharedArrayBuffer.
     if (this.#logMemory.length < end.bytes) this.#logMemory = new Uint8Array(new SharedArrayBuffer(bytes));
     return readFullLog(file, store, end, this.#logMemory);
   }
@@ -160,7 +163,7 @@ export class LocalWorker implements JobWorker {
   #viewOf(store: number): Pick<JobContext, 'host' | 'tables'> {
     const host: TableHost = {
       store,
-      // Jobs pass through blocks, and keep none.
+      // Jobs read sequentially and cache no blocks.
       blocks: new Cache(0, TABLE_BLOCK_BYTES),
       fileReads: 0,
       damageMet: ({ info }, at, isNews) => {

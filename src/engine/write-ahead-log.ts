@@ -1,8 +1,9 @@
 /**
- * The commit log: takes batches, writes them, makes them durable, and tells each when it is as safe as it asked for.
+ * The write-ahead log (WAL): appends batches, fsyncs them, and acknowledges each at the durability that it
+ * requested.
  *
- * What waits while a write is under way goes together with the next. Batches complete in the order they came; those that need a
- * sync share it. A log that is full is followed by a new one, and later serves as a file of values.
+ * Batches that queue up during a write form the next commit, and share one fsync (group commit). They
+ * complete in submission order. A full WAL file is rotated, and later serves as a value log file.
  */
 
 import { CodedError } from '../base/errors.ts';
@@ -43,50 +44,56 @@ export interface CommitLogOptions {
   readonly disk: Disk;
   readonly store: number;
   readonly durable: DurableNumber;
-  /** A log that is longer than this is followed by a new one. */
+  /** The size at which a WAL file is rotated. */
   readonly logBytes: number;
-  /** How the last log ended that is there already. */
+  /** The end of the last existing WAL file. */
   readonly end: LogEnd;
-  /** The number of the last commit there ever was; all there are must be durable before anything is written. */
+  /** The highest commit number ever used. All existing commits must be durable before the first write. */
   readonly commit: number;
   readonly fileNumber: () => number;
-  /** A log has its first commit, and the one before it has ended. */
+  /** Called on rotation, once the new file has its first commit. */
   readonly onLog: (log: number, file: DiskFile, before: LogEnd) => void;
-  /** Rows are in the log; the first begins at `at` in `memory`. */
+  /** Called after rows are written. The first one starts at `at` in the buffer. */
   readonly onRows: (rows: readonly StorageWrite[], memory: LogMemory, at: number) => void;
-  /** Calls `run` in about a millisecond. If it is left out, a sync never waits for company. */
+  /** Schedules `run` in about a millisecond. If omitted, an fsync is never delayed to gather more writers. */
   readonly soon?: ((run: () => void) => void) | undefined;
-  /** Nobody knows what is on the disk. */
+  /** Called after an error that leaves the disk contents unknown. */
   readonly onFail: (error: CodedError) => void;
 }
 
-/** A row counts as at least this when it is said whether a log is full: small ones take memory, and deletes leave space to be freed. */
+/**
+ * The minimum size that a row counts towards rotation: small rows still use memory, and deletes leave space
+ * to reclaim.
+ */
 const rowBytesMin = 256;
 const memoryBytes = 1024 * 1024;
-/** What waits goes in one commit up to this many bytes. That takes the event loop a millisecond or two, and then the pace is looked at. */
+/**
+ * The target size of a commit. Encoding it blocks the event loop for a millisecond or two, after which the
+ * throttle is checked.
+ */
 const commitBytesMax = 256 * 1024;
 
 export class CommitLog {
-  /** While set, batches wait. */
+  /** While true, batches stay queued. */
   isHeld = true;
-  /** There was no space for a commit of so many bytes, and none as large was written since. */
+  /** The size of a commit that was rejected for lack of space; reset once one as large succeeds. */
   bytesRefused = 0;
-  /** Bytes of the batches that wait. */
+  /** Bytes of queued batches. */
   bytesWaiting = 0;
   commits = 0;
   syncs = 0;
-  /** Of keys and values, and in all. */
+  /** Key and value bytes ingested, and total bytes written. */
   bytesTaken = 0;
   bytesWritten = 0;
   #end: LogEnd;
   #commit: number;
-  /** The last commit that is durable. */
+  /** The last fsynced commit. */
   #durableCommit: number;
   readonly #options: CommitLogOptions;
   #file: DiskFile | undefined;
   #number = 0;
   #salt = 0;
-  /** How full the log is. */
+  /** Bytes counted towards rotating the current file. */
   #fill = 0;
   #memory: LogMemory = { bytes: new Uint8Array(0), base: 0 };
   #waiting: Batch[] = [];
@@ -98,13 +105,16 @@ export class CommitLog {
   #isSyncing = false;
   #areNamesDurable = false;
   #isNoteDurable = false;
-  /** Durable batches that wait. */
+  /** The number of queued batches that need an fsync. */
   #durableWaiting = 0;
-  /** How many durable batches a sync has lately served, with those that waited behind it: as many are expected again. */
+  /**
+   * The expected size of the next commit group: the batches that the last fsync served, plus those queued
+   * behind it.
+   */
   #company = 0;
-  /** Batches wait a moment for company. */
+  /** True while batches are delayed so that the commit group can fill. */
   #isPatient = false;
-  /** The last sync took longer than such a moment: else waiting would cost more than it saves. */
+  /** The last fsync took longer than that delay. Otherwise delaying would cost more than it saves. */
   #isSlow = false;
   readonly #unsynced: Set<DiskFile> = new Set();
   #durableWaits: { readonly commit: number; readonly done: DiskDone }[] = [];
@@ -117,17 +127,17 @@ export class CommitLog {
     this.#durableCommit = options.commit;
   }
 
-  /** Where the log that is being written ends. */
+  /** The end of the current WAL file. */
   get end(): LogEnd {
     return this.#end;
   }
 
-  /** How full it is, from 0 to 1. */
+  /** How full the current file is, from 0 to 1. */
   get fullShare(): number {
     return Math.min(1, this.#fill / this.#options.logBytes);
   }
 
-  /** Some batches are not in the log yet. */
+  /** True if some batches are not written yet. */
   get hasWaiting(): boolean {
     return this.#isWriting || this.#waiting.length > 0;
   }
@@ -143,7 +153,7 @@ export class CommitLog {
     this.proceed();
   }
 
-  /** Writes what waits. */
+  /** Writes queued batches, as far as allowed. */
   proceed(): void {
     if (this.#isTaking) return;
     this.#isTaking = true;
@@ -152,11 +162,15 @@ export class CommitLog {
   }
 
   /**
-   * A batch that needs a sync cannot have one before the one under way is done, so it waits, and goes with all that come meanwhile. Were
-   * it written at once, a power loss could leave it and not the commit before it, which looks like a loss.
+   * True if the next batch cannot be written yet.
    *
-   * Who was just answered often writes again a moment later. A sync begun at once would miss them all, and each would wait for two; so it
-   * is begun when as many are there as before, or a millisecond later.
+   * A batch that needs an fsync waits for the fsync in flight, and then commits with all that arrived
+   * meanwhile. If it were written at once, a power loss could keep it but lose the previous commit, which
+   * would look like data loss.
+   *
+   * Clients that were just acknowledged often write again immediately. An fsync started at once would miss
+   * them, making each wait for two. So it starts when the group is as large as the last one, or after a
+   * millisecond.
    */
   get #mustWait(): boolean {
     const next = this.#waiting[0];
@@ -164,14 +178,14 @@ export class CommitLog {
     return next === undefined || this.#isWriting || this.isHeld || (isBehindSync && next.mustSync);
   }
 
-  /** Once a second or so: what is not durable yet will be, and so will the note of it. */
+  /** Call about once a second. Fsyncs any unsynced commits, and the durable watermark. */
   tick(): void {
     if (this.#commit === this.#durableCommit) return;
     this.#isNoteDurable = false;
     this.sync();
   }
 
-  /** Makes durable what is in the log by now. */
+  /** Fsyncs everything written so far. */
   sync(): void {
     if (this.#isSyncing || this.#failure !== undefined) return;
     const commit = this.#commit;
@@ -199,7 +213,7 @@ export class CommitLog {
     for (const sync of syncs) sync(end);
   }
 
-  /** Waits until a commit is durable. */
+  /** Returns a wait that completes once the commit is durable. */
   durable(commit: number): Wait {
     return (done) => {
       this.#durableWaits.push({ commit, done });
@@ -207,13 +221,13 @@ export class CommitLog {
     };
   }
 
-  /** Closes the files that were not handed over. */
+  /** Closes the files that were not passed to `onRotate`. */
   close(): void {
     if (this.#end.log !== this.#number) this.#file?.close();
     this.#options.durable.file.close();
   }
 
-  /** Tells all that wait that it is over. */
+  /** Fails all pending batches and waits. */
   fail(error: CodedError): void {
     this.#failure = error;
     const waiting = [...this.#completions.splice(this.#completed), ...this.#waiting, ...this.#durableWaits];
@@ -273,7 +287,7 @@ export class CommitLog {
         if (bytes >= this.bytesRefused) this.bytesRefused = 0;
         if (isFirst) this.#options.onLog(this.#number, file, before);
         this.#options.onRows(rows, memory, frameStart + FRAME_HEAD_BYTES);
-        // Only now: whoever hears of the above may want to write on.
+        // Cleared only now, because the callbacks above may submit more writes.
         this.#isWriting = false;
         this.#stored(batches);
       }
@@ -281,7 +295,7 @@ export class CommitLog {
     });
   }
 
-  /** Takes what goes with the next commit: at least one batch. */
+  /** Dequeues the batches of the next commit: at least one. */
   #take(): Batch[] {
     let count = 0;
     let bytes = 0;
@@ -294,7 +308,7 @@ export class CommitLog {
     return batches;
   }
 
-  /** Begins a new log if there is none, or the one there is is full. */
+  /** Creates a new WAL file if there is none or the current one is full. */
   #openLog(): void {
     const { disk, store, fileNumber, logBytes } = this.#options;
     const isWritten = this.#end.log === this.#number;
@@ -325,7 +339,10 @@ export class CommitLog {
     this.#complete();
   }
 
-  /** A write failed. Without space, what is there of it is cut off, and the log goes on when there is some. */
+  /**
+   * Handles a failed write. If the disk is full, truncates the partial commit so that the WAL can continue
+   * later.
+   */
   #cutBack(batches: readonly Batch[], at: number, error: CodedError): void {
     try {
       if (error.code !== 'storage-full') throw error;
@@ -342,7 +359,7 @@ export class CommitLog {
     if (error.code === 'storage-full') {
       const bytes = batches.reduce((sum, batch) => sum + batch.bytes, 0);
       this.bytesRefused = Math.max(this.bytesRefused, bytes);
-      // A commit that did not fit is never whole, so it will not be applied by a later opening.
+      // A commit that did not fit is incomplete on disk, so recovery will never apply it.
       refusal = new CodedError('storage-full', 'fail', error.message);
     } else if (this.#failure === undefined) this.#options.onFail(error);
     for (const { done } of batches) done(refusal);
@@ -363,7 +380,7 @@ export class CommitLog {
     if (this.#durableWaiting > 0) this.#endPatience();
   }
 
-  /** Somebody waits now: not for longer than a moment. */
+  /** Limits the group commit delay, now that a batch is waiting. */
   #endPatience(): void {
     if (!this.#isPatient) return;
     this.#inAMoment(() => {
@@ -372,7 +389,7 @@ export class CommitLog {
     });
   }
 
-  /** Calls `run` in a moment, unless a sync has ended by then. */
+  /** Calls `run` in about a millisecond, unless an fsync completes first. */
   #inAMoment(run: () => void): void {
     const { syncs } = this;
     this.#options.soon?.(() => {
@@ -380,7 +397,7 @@ export class CommitLog {
     });
   }
 
-  /** Completes, in order, what is as safe as it has to be. */
+  /** Acknowledges, in order, the batches that have reached their requested durability. */
   #complete(): void {
     if (this.#isCompleting) return;
     this.#isCompleting = true;

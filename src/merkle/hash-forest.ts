@@ -1,17 +1,16 @@
 /**
- * The hash forest: what this node holds, as sums of row hashes. A tree a partition, all of them in one
- * array of leaves (Merkle, 1987; as sums they are the incremental hash of Bellare and Micciancio, 1997).
+ * The Merkle trees of this node's rows: one per partition, all over a single array of leaves (Merkle, 1987).
+ * Hashes are combined by addition, as in the incremental hash of Bellare and Micciancio (1997).
  *
- * There are 16 buckets in each of 16,384 slots. A leaf is the sum of the hashes of the rows in its bucket; a node of
- * a tree is the sum of a run of leaves, added up when it is asked for. So a partition, its slots and buckets are
- * levels of one tree, whatever the number of partitions is.
+ * Each of the 16,384 slots has 16 buckets. A leaf is the sum of the row hashes in its bucket, and an inner
+ * node is the sum of a range of leaves, computed on demand. Partitions, slots and buckets are thus levels of
+ * one tree for any partition count.
  *
- * A write does not update a leaf: to take the old hash out, the old row would have to be read. It only marks its slot
- * as stale. The sums of a stale slot are computed anew from storage when a comparison needs them; a slot is one
- * contiguous range there. Nothing is kept on disk: after a start every slot is stale. See `docs/internals/anti-entropy.md`.
+ * A write does not update its leaf, since subtracting the old hash would require reading the old row. It only
+ * marks the slot as stale. Anti-entropy rehashes a stale slot from storage, where it is one contiguous range.
+ * Nothing is persisted, so every slot is stale after a start. See `docs/internals/anti-entropy.md`.
  *
- * To sum up a slot: `unmark` it, `begin`, read its rows and `add` them, `end`. A write that is handed to storage in
- * between marks the slot again, and it will be summed up once more.
+ * To rehash a slot: `unmark` it, `begin`, `add` each row, and `end`. A concurrent write marks the slot again.
  */
 
 import { assert } from '../base/assert.ts';
@@ -22,57 +21,57 @@ export const BUCKETS_PER_SLOT = 16;
 const slotCount = 1 << SLOT_BITS;
 const leafCount = slotCount * BUCKETS_PER_SLOT;
 
-/** Slots from `first` on, up to `end` (excluded). */
+/** The slots in [`first`, `end`). */
 export interface SlotRange {
   readonly first: number;
   readonly end: number;
 }
 
-/** How old a sum may be. Times are those told to `begin`. */
+/** How recent a slot's hash must be. Times are those passed to `begin`. */
 export interface Freshness {
-  /** Slots summed up after this are good enough, and those summed up at this moment that were not marked since. */
+  /** A slot qualifies if it was hashed after this time, or at this time and not marked since. */
   readonly since: number;
-  /** So are those summed up after this earlier time that were not marked since. */
+  /** It also qualifies if it was hashed after this earlier time and not marked since. */
   readonly unmarkedSince: number;
-  /** Rows must have been read whole. */
+  /** Require that the rows were read in full and verified. */
   readonly whole: boolean;
 }
 
-/** Two 32-bit sums: the hash of a node of a tree. */
+/** The hash of a tree node: two 32-bit sums. */
 export interface NodeHash {
   readonly a: number;
   readonly b: number;
 }
 
 export class HashForest {
-  /** Sums `a` and `b` of each leaf, in turn. */
+  /** The sums `a` and `b` of each leaf, interleaved. */
   readonly #sums: Uint32Array = new Uint32Array(leafCount * 2);
-  /** The same of each slot: what a tree adds up. */
+  /** The same per slot, to speed up inner nodes. */
   readonly #slotSums: Uint32Array = new Uint32Array(slotCount * 2);
   readonly #stale: Uint8Array = new Uint8Array(slotCount).fill(1);
-  /** When the slot was last summed up, as told to `begin`. */
+  /** When each slot was last hashed, as passed to `begin`. */
   readonly #weighedAt: Float64Array = new Float64Array(slotCount).fill(Number.NEGATIVE_INFINITY);
-  /** Slots whose leaves may be other than zero: of the others nothing has to be cleared. */
+  /** Slots whose leaves may be nonzero; the others need no clearing. */
   readonly #filled: Uint8Array = new Uint8Array(slotCount);
-  /** Slots whose rows were read whole when they were last summed up. */
+  /** Slots whose rows were read in full and verified when last hashed. */
   readonly #checked: Uint8Array = new Uint8Array(slotCount);
-  /** The leaves of the slot that is being summed up. */
+  /** The leaves of the slot being hashed. */
   readonly #slotLeaves: Uint32Array = new Uint32Array(BUCKETS_PER_SLOT * 2);
   #slot = -1;
   #beganAt = 0;
   #isWhole = true;
 
-  /** A row of the slot changes. The one call on the path of a write. */
+  /** Marks a slot as stale. The only call on the write path. */
   mark(slot: number): void {
     this.#stale[slot] = 1;
   }
 
-  /** Marks slots from `first` on, up to `end` (excluded). */
+  /** Marks the slots in [`first`, `end`) as stale. */
   markRange(first: number, end: number): void {
     this.#stale.fill(1, first, end);
   }
 
-  /** The slots are about to be read; `begin` may follow much later. */
+  /** Clears the stale marks before the slots are read. `begin` may follow much later. */
   unmark({ first, end }: SlotRange): void {
     this.#stale.fill(0, first, end);
   }
@@ -81,7 +80,7 @@ export class HashForest {
     return this.#stale[slot] === 1;
   }
 
-  /** Whether one of the slots was summed up, and no write touched it since. */
+  /** Returns true if any of the slots has been hashed and not written since. */
   hasUnmarked({ first, end }: SlotRange): boolean {
     for (let slot = first; slot < end; slot++) {
       if (this.#stale[slot] === 0 && this.#weighedAt[slot]! >= 0) return true;
@@ -89,12 +88,12 @@ export class HashForest {
     return false;
   }
 
-  /** The first slot that is not as fresh as that; `end` if all are. Asked of thousands of them at a time. */
+  /** Returns the first slot that is not fresh enough, or `end`. Called on thousands of slots at a time. */
   nextStale(range: SlotRange, freshness: Freshness): number {
     return this.#next(range, freshness, false);
   }
 
-  /** The first slot that is as fresh as that; `end` if none is. */
+  /** Returns the first slot that is fresh enough, or `end`. */
   nextFresh(range: SlotRange, freshness: Freshness): number {
     return this.#next(range, freshness, true);
   }
@@ -105,7 +104,7 @@ export class HashForest {
     const checked = this.#checked;
     for (let slot = first; slot < end; slot++) {
       const at = weighedAt[slot]!;
-      // Within one millisecond nobody can tell what came first but the mark.
+      // Within one millisecond, only the stale mark shows which came first.
       const isRecent = at > since || ((at === since || at > unmarkedSince) && stale[slot] === 0);
       if ((isRecent && (!whole || checked[slot] === 1)) === wanted) return slot;
     }
@@ -113,8 +112,8 @@ export class HashForest {
   }
 
   /**
-   * Begins to sum up a slot that was unmarked at `now`, before its rows were read.
-   * @param isWhole they are read whole, and checked
+   * Starts hashing a slot that was unmarked at `now`, before its rows were read.
+   * @param isVerified the rows are read in full and their checksums verified
    */
   begin(slot: number, now: number, isWhole = true): void {
     this.#slot = slot;
@@ -123,18 +122,18 @@ export class HashForest {
     this.#slotLeaves.fill(0);
   }
 
-  /** The slot being summed up, -1 for none. */
+  /** The slot being hashed, or -1. */
   get slot(): number {
     return this.#slot;
   }
 
-  /** Adds a row of that slot. */
+  /** Adds a row's hash to the slot being hashed. */
   add(bucket: number, a: number, b: number): void {
     this.#slotLeaves[bucket * 2] = this.#slotLeaves[bucket * 2]! + a;
     this.#slotLeaves[bucket * 2 + 1] = this.#slotLeaves[bucket * 2 + 1]! + b;
   }
 
-  /** All rows of the slot were added. */
+  /** Finishes the slot and publishes its hashes. */
   end(): void {
     assert(this.#slot >= 0, 'a slot is being summed up');
     this.#sums.set(this.#slotLeaves, this.#slot * BUCKETS_PER_SLOT * 2);
@@ -152,7 +151,7 @@ export class HashForest {
     this.#slot = -1;
   }
 
-  /** The same for slots that have no rows, all at once: most slots of a small cluster are empty. */
+  /** Records a whole range of slots as hashed and empty. Most slots of a small data set are. */
   empty({ first, end }: SlotRange, now: number, isWhole: boolean): void {
     if (first >= end) return;
     for (let slot = first; slot < end; slot++) {
@@ -165,12 +164,12 @@ export class HashForest {
     this.#checked.fill(isWhole ? 1 : 0, first, end);
   }
 
-  /** Gives up summing. */
+  /** Abandons the slot being hashed. */
   abandon(): void {
     this.#slot = -1;
   }
 
-  /** The hash over leaves from `first` on, `count` of them. */
+  /** Returns the hash of `count` leaves, starting at `first`. */
   sum(first: number, count: number): NodeHash {
     let a = 0;
     let b = 0;

@@ -1,23 +1,22 @@
 /**
- * The hash of a row as hash trees and comparisons see it: of its row key and the 20 bytes of its stamp.
- * The value is left out: two rows of one key with one stamp are one row (an expired one may have lost its
- * value already).
+ * The row hash for Merkle trees and anti-entropy, over the row key and the 20-byte timestamp. The value is
+ * excluded: key and timestamp identify a version, and an expired row may already have dropped its value.
  *
- * Two 32-bit hashes are made in one pass, with the rounds of MurmurHash3 (Austin Appleby, public domain)
- * and different constants. They are sent and compared, never stored: a change needs a new protocol
- * version and nothing else.
+ * Two 32-bit hashes are computed in one pass, using MurmurHash3 rounds (Austin Appleby, public domain) with
+ * different constants. They are exchanged but never stored, so changing them needs only a new protocol
+ * version.
  */
 
 import type { ByteString } from '../base/bytes.ts';
 
 const stampWords = 5;
 
-/** Gives the hash of the row that was last handed to it. One object, used over and over: no garbage. */
+/** Holds the hashes of the last row. Reused to avoid allocation. */
 export class RowHash {
   /** Hash of the row key. */
   keyA = 0;
   keyB = 0;
-  /** Hash of row key and stamp: two unsigned 32-bit integers. */
+  /** Hash of row key and timestamp: two unsigned 32-bit integers. */
   a = 0;
   b = 0;
 
@@ -49,7 +48,7 @@ export class RowHash {
     this.keyB = finish((b ^ this.keyA) | 0);
   }
 
-  /** Adds the stamp that begins at `offset` of `bytes` to the hash of the key. */
+  /** Combines the key's hash with the timestamp at `offset` in `bytes`. */
   stamp(bytes: Uint8Array, offset: number): void {
     let a = this.keyA;
     let b = this.keyB;
@@ -63,24 +62,24 @@ export class RowHash {
     this.b = finish((b ^ this.a) | 0);
   }
 
-  /** Stands for a row that is there and cannot be read: it equals nothing of `seed`'s peers. */
+  /** Sets the hash for an unreadable row. The node-specific `seed` makes it differ from every peer's. */
   damaged(seed: number): void {
     this.a = finish(this.keyA ^ seed);
     this.b = finish(this.keyB + seed);
   }
 
-  /** A short hash of the key, 32 bits, another one for each `salt`. */
+  /** Returns a salted 32-bit hash of the key. */
   shortKey(salt: number): number {
     return finish((this.keyA + Math.imul(this.keyB, salt * 2 + 1)) | 0);
   }
 
-  /** A short hash of key and stamp, 32 bits, another one for each `salt`. */
+  /** Returns a salted 32-bit hash of key and timestamp. */
   shortVersion(salt: number): number {
     return finish((this.a + Math.imul(this.b, salt * 2 + 1)) | 0);
   }
 }
 
-/** Mixes the 64 bits of a hash with a time into a new one: `[a, b]`. */
+/** Mixes a time into a 64-bit hash, and returns `[a, b]`. */
 export function foldTime(a: number, b: number, time: number): [number, number] {
   const low = (time % 0x1_0000_0000) | 0;
   const high = Math.floor(time / 0x1_0000_0000) | 0;

@@ -1,12 +1,10 @@
-/**
- * The clock port: the two times a node needs, so that simulation can bend both.
- */
+/** The clock port: wall-clock and monotonic time, so that the simulation can control both. */
 
 export interface Clock {
-  /** Wall time: milliseconds since 1970, an integer. May jump either way. For stamps and TTLs only. */
+  /** Integer milliseconds since 1970. May jump in either direction. Only for timestamps and TTLs. */
   wall(): number;
-  /** Milliseconds since an arbitrary start; never goes back. For deadlines, timeouts and rates. */
+  /** Milliseconds since an arbitrary origin; never decreases. For deadlines, timeouts and rates. */
   monotonic(): number;
-  /** `monotonic` as it was when somebody last asked, at most about a tick ago: for ages in seconds. */
+  /** The last reading of `monotonic`, at most about one tick old. For ages measured in seconds. */
   coarse?(): number;
 }
