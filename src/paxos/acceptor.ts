@@ -1,14 +1,13 @@
 /**
- * An acceptor: one voter in one decision of single-decree Paxos (Lamport, "Paxos Made Simple", 2001, section
- * 2.2). It makes two kinds of promises and keeps them over every crash.
+ * The acceptor of single-decree Paxos (Lamport, "Paxos Made Simple", 2001, section 2.2). Its promise and its
+ * vote must survive crashes.
  *
- * Asked by a ballot for a promise (`prepare`), it stores the ballot and will never again vote for a lower one; it tells
- * the highest vote it has given so far. Asked to vote (`accept`), it votes unless it promised itself to a higher
- * ballot. An answer that leaves before this state is durable is a promise that a crash can break, and then two values
- * can be chosen. Hence `mustStore`.
+ * On `prepare`, it promises never to vote for a lower ballot, and reports its highest vote. On `accept`, it
+ * votes unless it has promised a higher ballot. A reply must not be sent before the state is durable
+ * (`mustStore`): a crash could otherwise break the promise, and two values could be chosen.
  *
- * An acceptor that lost its state must not vote in a decision it may have voted in before. The caller sees to
- * that: see `decodeAcceptor`.
+ * An acceptor that has lost its state must not vote in an instance in which it may have voted before. The
+ * caller enforces this: see `decodeAcceptor`.
  */
 
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
@@ -16,39 +15,39 @@ import { CodedError } from '../base/errors.ts';
 import { sealed, unsealedBody } from '../base/sealed-note.ts';
 import { type Ballot, isBelow, readBallot, writeBallot } from './ballot.ts';
 
-/** A vote: the value of a ballot. */
+/** An accepted proposal. */
 export interface Vote {
   readonly ballot: Ballot;
   readonly value: Uint8Array;
 }
 
-/** What an acceptor has to remember. An immutable value; the bytes of a vote are never changed. */
+/** The acceptor's durable state. Immutable, including the bytes of the vote. */
 export interface AcceptorState {
-  /** It votes for no ballot below this one. */
+  /** The acceptor votes for no ballot below this one. */
   readonly promised: Ballot | undefined;
-  /** The vote of the highest ballot it voted for. */
+  /** The accepted proposal with the highest ballot. */
   readonly vote: Vote | undefined;
 }
 
 export type AcceptorAnswer =
-  /** It listens to `ballot`; `vote` is what it voted for before, if anything. */
+  /** Phase 1b: `ballot` is promised. `vote` is the acceptor's last vote, if any. */
   | { readonly kind: 'promised'; readonly ballot: Ballot; readonly vote: Vote | undefined }
-  /** It voted for the value of `ballot`. */
+  /** Phase 2b: the proposal of `ballot` is accepted. */
   | { readonly kind: 'accepted'; readonly ballot: Ballot }
-  /** It promised itself to `promised`, which is above `ballot`. */
+  /** The acceptor has promised a higher ballot, `promised`. */
   | { readonly kind: 'refused'; readonly ballot: Ballot; readonly promised: Ballot };
 
 export interface AcceptorReply {
   readonly answer: AcceptorAnswer;
-  /** What the acceptor remembers from now on. */
+  /** The acceptor's new state. */
   readonly state: AcceptorState;
-  /** The answer may leave only when `state`, or a later one, is durable; then call `stored(state)`. */
+  /** If true, send the answer only once `state` or a later one is durable, and then call `stored(state)`. */
   readonly mustStore: boolean;
 }
 
 export const ACCEPTOR_NEW: AcceptorState = { promised: undefined, vote: undefined };
 
-/** The longest value that can be voted for. */
+/** The size limit of a proposed value. */
 export const VALUE_BYTES_MAX: number = 2 ** 21;
 
 const format = 1;
@@ -57,9 +56,7 @@ export class Acceptor {
   #state: AcceptorState;
   #durable: AcceptorState;
 
-  /**
-   * @param durable what was made durable before, or `ACCEPTOR_NEW` for a decision that is new to this node.
-   */
+  /** @param durable the stored state, or `ACCEPTOR_NEW` for an instance that is new to this node */
   constructor(durable: AcceptorState) {
     this.#state = durable;
     this.#durable = durable;
@@ -69,7 +66,7 @@ export class Acceptor {
     return this.#state;
   }
 
-  /** Phase 1: will it listen to a ballot? */
+  /** Handles phase 1a: promises `ballot` unless a higher one is promised. */
   prepare(ballot: Ballot): AcceptorReply {
     const { promised, vote } = this.#state;
     if (isBelow(ballot, promised)) return this.#refused(ballot, promised!);
@@ -77,7 +74,10 @@ export class Acceptor {
     return { answer: { kind: 'promised', ballot, vote }, state: this.#state, mustStore: this.#mustStore };
   }
 
-  /** Phase 2: will it vote for the value of a ballot? Keeps `value`. */
+  /**
+   * Handles phase 2a: accepts the proposal unless a higher ballot is promised. Retains `value` without
+   * copying it.
+   */
   accept(ballot: Ballot, value: Uint8Array): AcceptorReply {
     const { promised } = this.#state;
     if (isBelow(ballot, promised)) return this.#refused(ballot, promised!);
@@ -85,14 +85,14 @@ export class Acceptor {
     return { answer: { kind: 'accepted', ballot }, state: this.#state, mustStore: this.#mustStore };
   }
 
-  /** A state that was given with `mustStore` is durable now, and so are those before it. */
+  /** Records that a state returned with `mustStore`, and every earlier one, is durable. */
   stored(state: AcceptorState): void {
     this.#durable = state;
   }
 
   /**
-   * Asked the same again while the state is still on its way to the disk, the answer is as bound to the disk as
-   * the first: so what counts is what is durable, not whether this question changed anything.
+   * Compares with the durable state, not the previous one: the reply to a duplicate request must also wait
+   * for a write in progress.
    */
   get #mustStore(): boolean {
     return this.#state !== this.#durable;
@@ -108,13 +108,13 @@ export class Acceptor {
     this.#state = { promised: isKnown ? promised : ballot, vote };
   }
 
-  /** A refusal promises nothing, and may leave at once. */
+  /** A refusal promises nothing, so it may be sent immediately. */
   #refused(ballot: Ballot, promised: Ballot): AcceptorReply {
     return { answer: { kind: 'refused', ballot, promised }, state: this.#state, mustStore: false };
   }
 }
 
-/** The bytes to store, with a checksum. */
+/** Encodes the state for storage, with a checksum. */
 export function encodeAcceptor(state: AcceptorState): Uint8Array {
   const writer = new ByteWriter(128 + (state.vote?.value.length ?? 0));
   writer.u8(format);
@@ -128,9 +128,9 @@ export function encodeAcceptor(state: AcceptorState): Uint8Array {
 }
 
 /**
- * What was stored. Damaged bytes are an error and never an acceptor that has promised nothing: one that forgot
- * must not vote in the decision it forgot.
- * @throws CodedError `corrupt`.
+ * Decodes a stored state. Corrupt bytes are an error, never an empty state, because an acceptor that has lost
+ * its state must not vote.
+ * @throws CodedError `corrupt`
  */
 export function decodeAcceptor(note: Uint8Array): AcceptorState {
   const body = unsealedBody(note);

@@ -1,9 +1,9 @@
 /**
- * Ballots: the numbers of attempts at a decision (Lamport, "Paxos Made Simple", 2001), in one total order.
+ * Ballots: totally ordered proposal numbers (Lamport, "Paxos Made Simple", 2001).
  *
- * A higher ballot overrides a lower one, and no two attempts may ever have the same: an acceptor that voted for a
- * ballot has voted for one value. A proposer that was restarted remembers nothing of its ballots, hence the third part,
- * drawn at random for each attempt: two attempts of one node in one round differ by that.
+ * A higher ballot supersedes a lower one. No two attempts may share a ballot, because a ballot identifies one
+ * value. A restarted proposer does not remember its ballots, so each also has a random component that
+ * distinguishes attempts of one node in one round.
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
@@ -11,31 +11,30 @@ import { byteString, bytesOf, utf8Bytes, utf8Text } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 
 export interface Ballot {
-  /** From 1; 32 bits. */
+  /** Starts at 1; 32 bits. */
   readonly round: number;
-  /** Of whoever proposes: up to 256 bytes of UTF-8. */
+  /** The proposer's id: up to 256 bytes of UTF-8. */
   readonly node: string;
-  /** Drawn at random for each attempt: 32 bits. */
+  /** 32 random bits, fresh for each attempt. */
   readonly draw: number;
 }
 
-/** The greatest round there is. */
 export const ROUND_MAX = 0xffff_ffff;
 const nodeBytesMax = 256;
 
-/** Negative, zero or positive as `a` is below, equal to or above `b`. */
+/** Returns a negative number, zero or a positive number if `a` is below, equal to or above `b`. */
 export function compareBallots(a: Ballot, b: Ballot): number {
   if (a.round !== b.round) return a.round - b.round;
   if (a.node !== b.node) return a.node < b.node ? -1 : 1;
   return a.draw - b.draw;
 }
 
-/** Whether `ballot` is below `other`; nothing is below no ballot at all. */
+/** Returns true if `ballot` is below `other`, and false if `other` is undefined. */
 export function isBelow(ballot: Ballot, other: Ballot | undefined): boolean {
   return other !== undefined && compareBallots(ballot, other) < 0;
 }
 
-/** Names of nodes as they are sent: there are few, and ballots are many. */
+/** Caches the wire encoding of node ids, since many ballots share few nodes. */
 const names: Map<string, ByteString> = new Map();
 const namesMax = 1000;
 
@@ -48,7 +47,7 @@ function nameBytes(node: string): ByteString {
   return name;
 }
 
-/** The other way round. */
+/** The reverse cache, for decoding. */
 const nodes: Map<ByteString, string> = new Map();
 
 function nodeNamed(name: ByteString): string {
@@ -66,7 +65,7 @@ export function writeBallot(writer: ByteWriter, ballot: Ballot): void {
   writer.text(nameBytes(ballot.node));
 }
 
-/** @throws CodedError `protocol` for bytes that are no ballot. */
+/** @throws CodedError `protocol` for an invalid ballot */
 export function readBallot(reader: ByteReader): Ballot {
   const round = reader.u32();
   const draw = reader.u32();

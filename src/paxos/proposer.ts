@@ -1,15 +1,14 @@
 /**
- * A proposer: brings one decision of single-decree Paxos about (Lamport, "Paxos Made Simple", 2001, section
- * 2.2), in as many attempts as it takes.
+ * The proposer of single-decree Paxos (Lamport, "Paxos Made Simple", 2001, section 2.2).
  *
- * In the first round it asks each acceptor for a promise, and hears what they voted for before; with the promises of a
- * majority it must take up the value of the highest vote it heard, for that may be chosen already, and only if it heard
- * of none may it propose its own. In the second round it asks for the votes. With a majority of them the value is
- * chosen, for ever, whoever else proposes.
+ * In phase 1 it collects promises, each with the acceptor's last vote. Given a majority, it must propose the
+ * value of the highest reported vote, which may already be chosen; only if there is none may it propose its
+ * own. In phase 2 it collects votes. A value with a majority of votes is chosen, and no other value ever can
+ * be.
  *
- * It sends nothing and knows no time: each call says what to send, to all `acceptors`, and the caller begins
- * another attempt when one was refused or took too long, after a random delay, so that two proposers do not
- * interrupt each other for ever. Sending a question again is harmless.
+ * The class has no I/O and no clock. The caller sends each phase's request to all `acceptors`, and may safely
+ * resend it. After a refusal or timeout, the caller starts another attempt after a random delay, so that
+ * duelling proposers do not livelock.
  */
 
 import { assert } from '../base/assert.ts';
@@ -17,34 +16,34 @@ import type { Vote } from './acceptor.ts';
 import { type Ballot, compareBallots, ROUND_MAX } from './ballot.ts';
 
 export interface ProposerOptions {
-  /** Of whoever proposes, for the ballots. */
+  /** The proposer's node id, used in its ballots. */
   readonly node: string;
-  /** Those who decide, each once: and nobody else. */
+  /** The complete set of acceptors, without duplicates. */
   readonly acceptors: readonly string[];
-  /** What it would have chosen. */
+  /** The value to propose if no acceptor has voted yet. */
   readonly value: Uint8Array;
 }
 
 /**
- * - `idle`: before the first attempt, or after one that cannot succeed any more (`attempt` begins the next).
- * - `prepare`: `prepare(ballot)` is asked of all acceptors.
- * - `accept`: `accept(ballot, value)` is asked of all acceptors.
+ * - `idle`: before the first attempt, or after a failed one. `attempt` starts the next.
+ * - `prepare`: phase 1. Send `prepare(ballot)` to all acceptors.
+ * - `accept`: phase 2. Send `accept(ballot, value)` to all acceptors.
  * - `chosen`: `value` is chosen.
  */
 export type ProposerPhase = 'idle' | 'prepare' | 'accept' | 'chosen';
 
 export class Proposer {
   readonly acceptors: readonly string[];
-  /** How many of them decide. */
+  /** The quorum size. */
   readonly majority: number;
   readonly #node: string;
   readonly #own: Uint8Array;
   #phase: ProposerPhase = 'idle';
   #ballot: Ballot | undefined;
   #value: Uint8Array;
-  /** The highest vote heard of in this attempt. */
+  /** The highest vote reported in this attempt. */
   #heard: Vote | undefined;
-  /** Who answered the question of this phase with yes, and who refused this attempt. */
+  /** The acceptors that acknowledged the current phase. `#rejected` holds those that refused this attempt. */
   #yes: string[] = [];
   #no: string[] = [];
   #roundMax = 0;
@@ -63,30 +62,31 @@ export class Proposer {
     return this.#phase;
   }
 
-  /** The ballot of this attempt. */
+  /** The ballot of the current attempt. */
   get ballot(): Ballot {
     assert(this.#ballot !== undefined, 'an attempt was begun');
     return this.#ballot;
   }
 
-  /** In `accept` what to ask votes for, in `chosen` what was chosen: not always the value of one's own. */
+  /** The proposed value in `accept`, and the chosen value in `chosen`. It may be another proposer's. */
   get value(): Uint8Array {
     return this.#value;
   }
 
-  /** Whether `value` is what this proposer was made for: the same bytes object. */
+  /** True if `value` is this proposer's own value, by object identity. */
   get isOwn(): boolean {
     return this.#value === this.#own;
   }
 
-  /** Acceptors that have not answered the question of this phase: whom to ask again. */
+  /** The acceptors that have not replied in this phase, for retransmission. */
   get awaited(): string[] {
     return this.acceptors.filter((id) => !this.#yes.includes(id) && !this.#no.includes(id));
   }
 
   /**
-   * Begins an attempt, above every ballot heard of: ask `prepare` with the ballot it returns. Not after `chosen`.
-   * @param draw 32 random bits, new for each attempt
+   * Starts an attempt, and returns the ballot to prepare, which exceeds every ballot seen. Must not be called
+   * once a value is chosen.
+   * @param draw 32 random bits, fresh for each attempt
    */
   attempt(draw: number): Ballot {
     assert(this.#phase !== 'chosen', 'what is chosen is chosen');
@@ -101,8 +101,8 @@ export class Proposer {
   }
 
   /**
-   * An acceptor listens to a ballot, and voted for `vote` before. True: a majority does, and now the phase is
-   * `accept`.
+   * Handles a promise (phase 1b) with the acceptor's last vote. Returns true if it completes a majority; the
+   * phase is then `accept`.
    */
   promised(from: string, ballot: Ballot, vote: Vote | undefined): boolean {
     if (this.#phase !== 'prepare' || !this.#counts(from, ballot)) return false;
@@ -114,7 +114,7 @@ export class Proposer {
     return true;
   }
 
-  /** An acceptor voted for a ballot. True: `value` is chosen. */
+  /** Handles a vote (phase 2b). Returns true if `value` is now chosen. */
   accepted(from: string, ballot: Ballot): boolean {
     if (this.#phase !== 'accept' || !this.#counts(from, ballot)) return false;
     if (!this.#noteYes(from)) return false;
@@ -123,8 +123,8 @@ export class Proposer {
   }
 
   /**
-   * An acceptor refused a ballot, being promised to a higher one. True: this attempt cannot succeed any more; the
-   * phase is `idle`, and the next attempt will be above that one.
+   * Handles a refusal by an acceptor that has promised a higher ballot. Returns true if the attempt can no
+   * longer succeed. The phase is then `idle`, and the next attempt uses a ballot above `promised`.
    */
   refused(from: string, ballot: Ballot, promised: Ballot): boolean {
     if (!this.acceptors.includes(from)) return false;
@@ -137,7 +137,7 @@ export class Proposer {
     return true;
   }
 
-  /** Whether an answer is to the question asked now, and from one of those who decide. */
+  /** Returns true if a reply comes from an acceptor and is for the current ballot. */
   #counts(from: string, ballot: Ballot): boolean {
     return this.acceptors.includes(from) && compareBallots(ballot, this.ballot) === 0;
   }
@@ -147,7 +147,7 @@ export class Proposer {
     if (heard === undefined || compareBallots(vote.ballot, heard.ballot) > 0) this.#heard = vote;
   }
 
-  /** Whether a majority said yes with this. */
+  /** Records an acknowledgement. Returns true if a majority has acknowledged. */
   #noteYes(from: string): boolean {
     if (!this.#yes.includes(from)) this.#yes.push(from);
     return this.#yes.length >= this.majority;

@@ -1,6 +1,7 @@
 /**
- * Makes sure that all parts of a collection are known that its head tells of. Once those that are here are laid on, and if they are not
- * all, the other owners say which they hold, and each that is another one there is read by a quorum.
+ * Completes a cached large collection, so that it contains every part that its head row covers. The local
+ * parts are applied first. If some are missing, the other replicas list the timestamps of their parts, and
+ * each part that differs is read from a quorum.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -17,11 +18,11 @@ import { Flight } from '../shared/in-flight-requests.ts';
 import { ServedByOther } from '../shared/served-by-other.ts';
 import type { Kept } from './collection-cache.ts';
 
-/** So many parts are read at a time, and no more than this share of all requests that a node may have under way. */
+/** Limits on concurrent part reads: an absolute number, and a share of `limits.requestsMax`. */
 const readingMax = 64;
 const readingShare = 1 / 16;
 
-/** What it needs of all collections that are kept: `open-collections.ts`. */
+/** The subset of `open-collections.ts` that this file needs. */
 interface KeptCollections {
   open: Collections['open'];
   follow(kept: Kept, head: Head, pending: Pending | undefined): boolean;
@@ -38,10 +39,13 @@ export class PartsFlight extends Flight {
   readonly #reader: PartReader;
   readonly #done: (error: CodedError | undefined) => void;
   #isOver = false;
-  /** Owners that told, this node included, and those that are asked. */
+  /**
+   * The replicas that have listed their parts, including this node. `#outstanding` counts the lists still
+   * expected from each.
+   */
   #told: OwnerBits;
   #asked: Map<NodeId, number> = new Map();
-  /** Parts that are others elsewhere. */
+  /** Parts whose version on another replica differs from the local one. */
   readonly #differing: Set<ByteString> = new Set();
 
   constructor(
@@ -73,7 +77,7 @@ export class PartsFlight extends Flight {
   #wait(): void {
     const { policy } = this.#reader;
     this.#kept.waiting!.push((error) => {
-      // Who leads a slot does not hand it over for that.
+      // A leader does not hand its slot over just because a collection is still loading.
       if (error instanceof ServedByOther && isLinearizable(policy, this.#context.n)) this.#wait();
       else if (error !== undefined) this.#finish(error);
       else this.#look();
@@ -93,7 +97,7 @@ export class PartsFlight extends Flight {
         return;
       }
     }
-    // Met now, or by a command that looked for a value.
+    // Corrupt parts were found, just now or by an earlier command.
     if (isSame && damaged.size > 0) {
       const elements = [...damaged];
       damaged.clear();
@@ -101,7 +105,7 @@ export class PartsFlight extends Flight {
       return;
     }
     if (!isSame) {
-      // Somebody wrote it while it was looked at.
+      // The collection was written while it was being checked.
       this.#isOver = true;
       this.#context.flights.remove(this);
       this.#collections.open(this.#head, this.#pending, this.#reader, this.#done);
@@ -130,7 +134,7 @@ export class PartsFlight extends Flight {
   get #needed(): number {
     const { n } = this.#context;
     const { policy } = this.#reader;
-    // Strict slots are led by majorities, whatever R says.
+    // Linearizable keys need a majority, even if R is smaller.
     return Math.max(quorumOf(policy.r, n), isLinearizable(policy, n) ? Math.floor(n / 2) + 1 : 1);
   }
 
@@ -147,7 +151,7 @@ export class PartsFlight extends Flight {
       try {
         row = this.#collections.rowOf(this.#kept, element);
       } catch {
-        // A damaged row, which others have.
+        // The local row is corrupt, so fetch it from the other replicas.
       }
       if (row === undefined || compareRowStamp(row, stamp) !== 0) this.#differing.add(element);
     }
@@ -181,7 +185,7 @@ export class PartsFlight extends Flight {
       const elements = [...this.#differing];
       this.#differing.clear();
       this.#read(elements, () => {
-        // What came is laid on when the round looks again.
+        // The fetched parts are applied when the batch next opens the collection.
         this.#collections.complete(this.#kept, this.#head);
         this.#finish(undefined);
       });

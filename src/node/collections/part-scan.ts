@@ -1,4 +1,4 @@
-/** Looks at all parts of a collection that this replica holds, some each turn. */
+/** Scans the local part rows of a collection, one page per event-loop iteration. */
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
@@ -8,16 +8,16 @@ import type { RowKey } from '../../rows/key.ts';
 import { elementsOf } from '../../rows/parts.ts';
 import type { Row } from '../../rows/row.ts';
 
-/** Stands for one that is not durable yet. */
+/** A placeholder for a row that is not durable yet. */
 export const NO_ROW: Row = new Uint8Array(0);
 
 export interface WalkOptions {
-  /** Parts that are read in one turn. */
+  /** The number of parts read per iteration. */
   readonly limit: number;
   readonly headsOnly: boolean;
 }
 
-/** Told of some parts by their elements, and once of the end or of an error. */
+/** Receives each page of parts, keyed by element, and finally either an error or `undefined` entries. */
 export type PartsSeen = (
   error: CodedError | undefined,
   entries: readonly [ByteString, Row][] | undefined,
@@ -29,7 +29,7 @@ export class PartWalk {
   readonly #wake: () => void;
   #nextTurn: (() => void)[] = [];
 
-  /** @param wake asks for the end of the turn */
+  /** @param wake schedules a callback at the end of the event-loop iteration */
   constructor(replica: () => Replica, storage: Storage, wake: () => void) {
     this.#replica = replica;
     this.#storage = storage;
@@ -47,7 +47,7 @@ export class PartWalk {
     const page = (from: RowKey): void => {
       this.#storage.range({ from, to: rowKey + end, limit, headsOnly }, (error, entries) => {
         if (error !== undefined) {
-          // Storage may fail at once, and who began the walk is not waiting for its end yet.
+          // Storage may fail synchronously, before the caller is ready for the callback.
           this.later(() => next(error, undefined));
           return;
         }
@@ -58,7 +58,7 @@ export class PartWalk {
         this.later(() => {
           if (entries.length === limit) page(`${entries.at(-1)!.key}\0`);
           else {
-            // What is not handed to storage yet.
+            // Add the rows that have not been submitted to storage yet.
             const own = this.#replica().pendingRows(rowKey + series);
             next(
               undefined,
@@ -72,7 +72,7 @@ export class PartWalk {
     page(rowKey + first);
   }
 
-  /** Goes on in the next turn, so that others get theirs. */
+  /** Defers `step` to the next iteration, so that other requests can run. */
   later(step: () => void): void {
     this.#nextTurn.push(step);
     this.#wake();

@@ -1,9 +1,13 @@
 /**
- * Collections that another node coordinates, kept in mind here too. Who coordinates may die, and to read a collection of a million
- * values takes seconds. So it tells the next live replica which large ones it uses, and that one reads them, and follows what changes.
+ * Keeps warm standby copies of the large collections that another node coordinates.
  *
- * A node that comes back is to coordinate again, and has nothing in mind. The other one tells it as well; and until it has read what
- * it is told of, it leaves the updates of that slot where they were (`elsewhere`).
+ * Loading a collection of a million elements takes seconds, which would stall a failover. So the coordinator
+ * announces the large collections it uses to the next live replica, which loads them and follows their
+ * changes.
+ *
+ * A restarted node becomes coordinator again with an empty cache. The interim coordinator announces its
+ * collections to it, and until they are loaded, the restarted node redirects the slot's updates back
+ * (`elsewhere`).
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -19,17 +23,20 @@ import type { NodeContext } from '../shared/context.ts';
 import { ServedByOther } from '../shared/served-by-other.ts';
 import type { Kept, KeptTable } from './collection-cache.ts';
 
-/** How often others are told, and how long after it was last used, milliseconds. */
+/** How often a collection is announced, and for how long after its last use, in milliseconds. */
 const tellMs = 1000;
 const usedMs = 60_000;
-/** One that is used elsewhere, and was not here for so long, only follows. */
+/**
+ * A collection that a peer announces becomes a standby copy after this long without local use, in
+ * milliseconds.
+ */
 const idleMs = 5000;
-/** Parts that have changed and are read again, each tick. */
+/** The number of changed parts that are reread per tick. */
 const partsPerTick = 8;
 
 const readingWords = 'this node still reads a large collection into memory';
 
-/** What it needs of all collections that are kept: `open-collections.ts`. */
+/** The subset of `open-collections.ts` that this file needs. */
 interface KeptCollections {
   load(head: Head, pending: Pending | undefined): Kept;
 }
@@ -39,7 +46,7 @@ export class StandbyCollections {
   readonly #collections: KeptCollections;
   readonly #kept: KeptTable;
   #toldAt = 0;
-  /** Those that are being read, and who has them in mind. */
+  /** The collections that are being loaded, each with the peer that has it cached. */
   readonly #read: Map<Kept, NodeId> = new Map();
 
   constructor(context: () => NodeContext, collections: KeptCollections, kept: KeptTable) {
@@ -56,12 +63,12 @@ export class StandbyCollections {
     for (const kept of this.#kept.slow) if (!kept.isStandby && now - kept.usedAt < usedMs) this.#tell(kept);
   }
 
-  /** Who came back, or comes next now, is told at once. */
+  /** Announces on the next tick, since the coordinator or its successor may have changed. */
   livenessChanged(): void {
     this.#toldAt = -tellMs;
   }
 
-  /** The coordinator, and who comes after it. */
+  /** Announces a collection to the first two live replicas: the coordinator and its successor. */
   #tell({ rowKey, waiting }: Kept): void {
     const { links, plans, self } = this.#context();
     if (waiting !== undefined) return;
@@ -72,7 +79,7 @@ export class StandbyCollections {
     }
   }
 
-  /** A peer has a collection in mind. */
+  /** Handles KEPT: a peer announces a collection that it has cached. */
   message(link: Link, reader: ByteReader): void {
     const rowKey = reader.text();
     if (!isRowKey(rowKey) || !isHeadKey(rowKey)) throw new CodedError('protocol', 'none', 'a KEPT of no key');
@@ -103,11 +110,11 @@ export class StandbyCollections {
     return kept;
   }
 
-  /** Lays on some of the parts that have changed, so that few are left when it is needed. */
+  /** Applies some of the changed parts, so that few remain at failover. */
   #followSome(kept: Kept): void {
     const { replica, wall } = this.#context();
     const { rowKey, collection, changed } = kept;
-    // Changes that a round has not written are taken back by the next round alone: that one may still be under way.
+    // Only the next batch may roll back uncommitted changes: the batch that made them may still be running.
     if (kept.waiting !== undefined || collection.changes > 0) return;
     try {
       const head = newestOf(replica, rowKey, undefined);
@@ -118,7 +125,7 @@ export class StandbyCollections {
       }
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      // A damaged row: whoever needs the collection has it mended.
+      // A part is corrupt. The next command that needs the collection repairs it.
       kept.isStandby = false;
     }
   }

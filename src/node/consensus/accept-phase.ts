@@ -1,10 +1,16 @@
 /**
- * A redo record on its way to the owners of a slot. It is decided when a majority of each list of owners, and at least W of
- * it, has taken it; then they are told, and merge its rows into theirs. When a majority has done that, nothing of it is
- * pending any more, and they are told that too.
+ * Paxos phase 2 for one record, on the leader: steps 5 to 8 of the write path in docs/internals/consensus.md.
  *
- * A record with guards (`preconditions.ts`) may be made of old values, and whoever takes it may hand it to the next leader. So nobody, this node
- * included, takes it without them before one owner has: that one's word and this node's are a read quorum.
+ * - Accept (step 5): the leader sends RECORD (2a), and each acceptor replies STORED (2b).
+ * - Commit (step 6): a write quorum has accepted, that is, a majority and at least W of each replica set. The
+ *   leader sends DECIDED.
+ * - Apply (step 7): the replicas merge the rows into their key space, and reply STORED again.
+ * - Truncate (step 8): a write quorum has applied the rows, so they are no longer pending. The leader sends
+ *   DECIDED with the clear flag.
+ *
+ * A record with preconditions (`preconditions.ts`) may have been computed from stale rows, and any acceptor
+ * that holds it may report it to the next leader. So no node, the leader included, accepts it unconditionally
+ * until one follower has met the preconditions. That follower and the leader form a read quorum.
  */
 
 import type { CodedError, ErrorCode } from '../../base/errors.ts';
@@ -27,9 +33,13 @@ import { mayVote } from './leadership.ts';
 import { type Guard, NO_GUARDS, writeGuards } from './preconditions.ts';
 
 /**
- * `decided`; `refused`: no owner took it; `open`: some may have, and another ballot has to find out; `unsent`: owners
- * changed since the lead was won; `flushed`: it was made before a flush, and some owners may have taken it; `unmet`: no owner took it,
- * and one holds other rows than its guards say.
+ * - `decided`: the record is committed.
+ * - `refused`: no acceptor accepted it.
+ * - `open`: it is in doubt. Some acceptors may have accepted it, and a later ballot must determine the
+ *   outcome.
+ * - `unsent`: it was not sent, because the epoch has changed since the ballot was won.
+ * - `flushed`: it was computed before a flush. Some acceptors may have accepted it.
+ * - `unmet`: no acceptor accepted it, and a precondition failed on at least one.
  */
 export type RecordOutcome = 'decided' | 'refused' | 'open' | 'unsent' | 'flushed' | 'unmet';
 
@@ -39,7 +49,10 @@ export type RecordDone = (
   progress: WriteProgress,
 ) => void;
 
-/** When an owner did not meet the guards, the other is waited for so long, milliseconds: then another ballot is the shorter way. */
+/**
+ * How long to wait for the other follower after a precondition failed on one, in milliseconds. After that, a
+ * new ballot is faster.
+ */
 const unmetMs = 50;
 
 export class RecordFlight extends Flight implements WriteProgress {
@@ -48,22 +61,25 @@ export class RecordFlight extends Flight implements WriteProgress {
   readonly #lead: Lead;
   readonly #record: RedoRecord;
   readonly #decidedBefore: RecordId | undefined;
-  /** None once an owner met them. */
+  /** Empty once a follower has met them. */
   #guards: readonly Guard[];
-  /** An owner that did not, and until when the other is waited for. */
+  /** The follower on which a precondition failed, and the deadline for the other follower's reply. */
   #unmet: { readonly peer: NodeId; readonly until: number } | undefined = undefined;
   readonly #w: number;
   readonly #plan: Plan;
   #done: RecordDone | undefined;
-  /** Who took it, and who was asked and not heard from. */
+  /**
+   * The acceptors that have accepted the record. `#waiting` holds those whose reply to the current step is
+   * outstanding.
+   */
   #taken: OwnerBits;
   #waiting: OwnerBits;
-  /** The same of having merged its rows; undefined until it is decided. */
+  /** The replicas that have applied the rows; undefined until the record is committed. */
   #applied: OwnerBits | undefined = undefined;
-  /** Somebody may have taken it, or will. */
+  /** True if an acceptor may have accepted the record without acknowledging it, or may still do so. */
   #isUncertain = false;
   #refusal: ErrorCode | undefined = undefined;
-  /** A vote was refused for a flush. */
+  /** True if an acceptor withheld its vote because of a later flush. */
   #isFlushed = false;
   #isClear = false;
   #isOver = false;
@@ -132,7 +148,8 @@ export class RecordFlight extends Flight implements WriteProgress {
       return;
     }
     const stored = (error: CodedError | undefined): void => {
-      // The others may have decided it meanwhile: that it is taken here does not say that its rows are merged.
+      // The followers may have committed the record meanwhile. This local accept must not then count as an
+      // apply.
       if (this.#applied !== undefined) return;
       if (error === undefined) this.storedBy(self);
       else this.refusedBy(self, refusalCode(error));
@@ -142,7 +159,10 @@ export class RecordFlight extends Flight implements WriteProgress {
     if (verdict !== 'taken') this.outbid(self);
   }
 
-  /** Whether enough owners are there: if not, nobody is sent it. */
+  /**
+   * True if a write quorum is live. Otherwise the record is not sent at all, so the write fails with nothing
+   * written.
+   */
   get #isReachable(): boolean {
     const live = new OwnerBits(this.#plan);
     for (const peer of this.#plan.targets) if (this.#context.links.isLive(peer)) live.add(peer);
@@ -173,7 +193,7 @@ export class RecordFlight extends Flight implements WriteProgress {
   override storedBy(peer: NodeId): void {
     if (this.#isOver || !this.#waiting.delete(peer)) return;
     const { peerRecords, self } = this.#context;
-    // Should it lose its disk, it is told how far it had come.
+    // Track what the peer has acknowledged, so that it can be informed if it restarts with lost data.
     if (peer !== self)
       for (const row of this.#record.rows.values())
         peerRecords.acknowledged(peer, rowTime(row), rowLogical(row));
@@ -190,7 +210,10 @@ export class RecordFlight extends Flight implements WriteProgress {
     this.#check();
   }
 
-  /** A read quorum holds what the round ran on: from now on it is a record as any other. */
+  /**
+   * Handles the first follower that met the preconditions. The read set is now validated, so the record
+   * becomes unconditional.
+   */
   #met(): void {
     this.#guards = NO_GUARDS;
     if (this.#unmet !== undefined) this.#send(this.#unmet.peer);
@@ -198,7 +221,7 @@ export class RecordFlight extends Flight implements WriteProgress {
     this.#takeHere();
   }
 
-  /** An owner holds other rows than the guards say, and took nothing. */
+  /** Handles READ_STAMP: a precondition failed on a follower, which did not accept the record. */
   override readStamp(link: Link): void {
     const peer = link.member.id;
     if (this.#applied !== undefined || !this.#waiting.delete(peer)) return;
@@ -209,18 +232,21 @@ export class RecordFlight extends Flight implements WriteProgress {
 
   override tick(now: number): void {
     if (this.#unmet === undefined || now < this.#unmet.until) return;
-    // The other one may be waiting for the same flush.
+    // The other follower may be withholding its vote until the same flush completes.
     if (this.#context.openFlushes.isAny) this.#unmet = { peer: this.#unmet.peer, until: now + unmetMs };
     else this.#leaveOpen(undefined);
   }
 
-  /** Nobody has to keep its rows any more. They are told at once: rows that are kept for a while cost more than the message. */
+  /**
+   * Truncates the record (step 8). The followers are notified without delay, because retaining the rows costs
+   * more than the message.
+   */
   #clear(): void {
     const { links, self } = this.#context;
     const { slot, number } = this.#lead;
     this.#isClear = true;
     this.#lead.wasApplied(this.#record);
-    // The next one has taken its place, or it has no rows.
+    // A later record has replaced this one, or it has no rows to drop.
     if (number !== this.#record.number || this.#record.rows.size === 0) return;
     for (const peer of this.#plan.targets) {
       const link = peer === self ? undefined : links.get(peer);
@@ -234,7 +260,10 @@ export class RecordFlight extends Flight implements WriteProgress {
     this.#records.clear(slot, this.#record);
   }
 
-  /** Its rows may be merged now: first here, and those who took it are told. */
+  /**
+   * Commits the record (step 6), and starts applying it (step 7) locally and on the followers. Only now may
+   * its rows enter the key space (invariant 2).
+   */
   #decide(): void {
     const { flights, self } = this.#context;
     const { slot } = this.#lead;
@@ -259,7 +288,7 @@ export class RecordFlight extends Flight implements WriteProgress {
     this.#lose(peer);
   }
 
-  /** The slot is promised to a higher ballot there. */
+  /** Handles OUTBID: the acceptor has promised a higher ballot. */
   outbid(peer: NodeId): void {
     this.#isUncertain = true;
     this.#lose(peer);
@@ -269,11 +298,11 @@ export class RecordFlight extends Flight implements WriteProgress {
     this.#flushedAt(link.member.id);
   }
 
-  /** An owner knows a later flush, and gives no vote. */
+  /** Handles an acceptor that withholds its vote because it knows a later flush mark. */
   #flushedAt(peer: NodeId): void {
     if (this.#isOver || this.#applied !== undefined || !this.#waiting.has(peer)) return;
     this.#isUncertain = true;
-    // Else this node cannot believe in its stamp.
+    // False if this node rejected the mark because its timestamp is too far ahead.
     if (this.#context.replica.flushes.isAbove(this.#lead.slot, this.#record.flushes)) this.#isFlushed = true;
     this.#lose(peer);
   }
@@ -283,7 +312,10 @@ export class RecordFlight extends Flight implements WriteProgress {
     this.#lose(peer);
   }
 
-  /** What it took may be lost with its disk: it is sent again what it has to know. */
+  /**
+   * The acceptor restarted and may have lost its disk: discount its acknowledgement and resend the current
+   * step.
+   */
   override peerReborn(peer: NodeId): void {
     const bits = this.#applied ?? this.#taken;
     if (!bits.delete(peer) && !this.#waiting.has(peer)) return;
@@ -293,7 +325,9 @@ export class RecordFlight extends Flight implements WriteProgress {
     this.#check();
   }
 
-  /** By other lists of owners it may not be decided: the next ballot counts by them. */
+  /**
+   * A quorum of the old epoch may not be one of the new epoch, so the next ballot must determine the outcome.
+   */
   override topologyChanged(): void {
     this.#leaveOpen(undefined);
   }
@@ -305,9 +339,9 @@ export class RecordFlight extends Flight implements WriteProgress {
   #check(): void {
     if (this.#applied === undefined) {
       if (this.#done === undefined || this.#taken.isQuorum(this.#w, true, this.#waiting)) return;
-      // One yes brings this node's own with it.
+      // One follower's acceptance suffices, because the leader then accepts too.
       if (this.#guards.length > 0 && this.#isWaiting) return;
-      // That nobody took it is known when all were heard.
+      // It takes a reply from every acceptor to know that none accepted the record.
       const isNowhere = !this.#isUncertain && this.#plan.targets.every((peer) => !this.#taken.has(peer));
       if (isNowhere && this.#isWaiting) return;
       const untaken = this.#unmet === undefined ? 'refused' : 'unmet';
@@ -324,7 +358,7 @@ export class RecordFlight extends Flight implements WriteProgress {
     this.#leaveOpen('deadline-exceeded');
   }
 
-  /** Gives up. Unless it is decided by now, another ballot has to find out. */
+  /** Gives up. Unless the record is already committed, it is in doubt. */
   #leaveOpen(code: ErrorCode | undefined): void {
     this.#answer('open', code);
     this.#end();
@@ -338,7 +372,10 @@ export class RecordFlight extends Flight implements WriteProgress {
     done(outcome, code, this);
   }
 
-  /** Nobody else will answer. Who missed the rows gets them from here, as any row that a replica missed. */
+  /**
+   * Finishes once no more replies are expected. Replicas that have not applied the committed rows get hints
+   * (step 7).
+   */
   #end(): void {
     const { flights, topology, self } = this.#context;
     if (this.#isOver) return;
@@ -353,7 +390,10 @@ export class RecordFlight extends Flight implements WriteProgress {
   }
 }
 
-/** With more requests under way than this, the next message to any member follows at once. */
+/**
+ * Above this many unanswered requests, another frame to each peer is imminent, so DECIDED and its reply are
+ * piggybacked on it.
+ */
 const busyMin = 4;
 
 export function isBusy({ flights }: NodeContext): boolean {

@@ -1,6 +1,8 @@
 /**
- * A round runs on what the flushes left that its leader knows of, and its record names them. An owner that knows a later one gives no
- * vote for it; one that does not know them learns them.
+ * Orders FLUSHALL and FLUSHDB with consensus records. See "Flushes" in docs/internals/consensus.md.
+ *
+ * A batch runs under the flush marks that its leader knows, and its record carries them. An acceptor with a
+ * later mark withholds its vote; an acceptor with an earlier one adopts the record's marks.
  */
 
 import type { FlushMark } from '../../replica/flush-marks.ts';
@@ -10,7 +12,9 @@ import { writeFlushedUpTo } from '../../wire/messages.ts';
 import type { Link } from '../peers/links.ts';
 import { isTooFarAhead, type NodeContext, observeStamp } from '../shared/context.ts';
 
-/** @returns false if one is new here, and stamped by a clock too far ahead */
+/**
+ * Adopts the flush marks that are new to this node. Returns false if the timestamp of one is too far ahead.
+ */
 export function learnFlushes(context: NodeContext, marks: readonly FlushMark[]): boolean {
   const { replica } = context;
   for (const { database, stamp } of marks) {
@@ -22,7 +26,7 @@ export function learnFlushes(context: NodeContext, marks: readonly FlushMark[]):
   return true;
 }
 
-/** Tells a peer of the flushes of a slot, before the answer that they are the reason for. */
+/** Sends a slot's flush marks to a peer, ahead of a reply that depends on them. */
 export function tellFlushes({ links, replica }: NodeContext, link: Link, slot: number): void {
   for (const { database, stamp } of replica.flushes.ofSlot(slot)) {
     const writer = links.writer(link);
@@ -31,8 +35,11 @@ export function tellFlushes({ links, replica }: NodeContext, link: Link, slot: n
 }
 
 /**
- * Who is to wait for the storage of a record, which names all flushes that are known here: `vote`, or somebody who first waits for those
- * that are open, and tells `flushed` in its place if one was of the slot and left rows of it alive. One that is dead as a whole came before them.
+ * Wraps an acceptor's `vote` so that it is withheld while a flush is in progress (rule 2 of "Flushes"). The
+ * record must carry all flush marks that this node knows.
+ *
+ * Calls `flushed` instead of voting if a flush in progress covers the slot but leaves some of the record's
+ * rows alive. A record whose rows are all deleted is ordered before the flush, and gets the vote.
  */
 export function voteAfterFlushes(
   { openFlushes, replica }: NodeContext,

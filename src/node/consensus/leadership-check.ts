@@ -1,6 +1,10 @@
 /**
- * Asks the owners of a slot whether this node still leads it. If a majority says so, no other node can have decided anything
- * before they were asked: what was read is the newest. No disk is touched.
+ * Confirms that this node still leads a slot, like Raft's ReadIndex. See "Reads" in
+ * docs/internals/consensus.md.
+ *
+ * If a majority of the acceptors, and at least R, have promised no higher ballot, then no other leader
+ * committed a record before CONFIRM was sent. A read-only batch may then reply (invariant 6). The check
+ * writes nothing to disk.
  */
 
 import { OwnerBits } from '../../coordinator/owner-bits.ts';
@@ -45,7 +49,7 @@ export class ConfirmFlight extends Flight {
     const { flights, links, self } = this.#context;
     const { slot, ballot, flushes } = this.#lead;
     flights.add(this);
-    // A lead that this node lost to itself is not there any more: see `StrictSlots.lead`.
+    // The caller has checked the local acceptor's promise: see `SlotConsensus.confirm`.
     if (mayVote(this.#context, slot)) this.#confirmed.add(self);
     for (const peer of this.#plan.remotesLive) {
       const writer = links.writerTo(peer);
@@ -66,7 +70,10 @@ export class ConfirmFlight extends Flight {
     this.#finish(false);
   }
 
-  /** An owner knows a later flush. It counts as a no only if this node cannot believe in that one. */
+  /**
+   * An acceptor knows a later flush mark, so the check fails. If this node rejected the mark as too far
+   * ahead, only that vote is lost.
+   */
   override readFlushedUpTo(link: Link): void {
     const { slot, flushes } = this.#lead;
     if (this.#context.replica.flushes.isAbove(slot, flushes)) this.#finish(false);

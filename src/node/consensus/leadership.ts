@@ -1,6 +1,9 @@
 /**
- * What a node knows of a slot that it leads: which ballot it holds, and what may not lie among the rows of a majority yet.
- * It is forgotten at a restart; the next ballot finds it again.
+ * The leader's in-memory state: the ballots it has won, each slot's pending rows, and the keys whose latest
+ * version it knows. See "State" in docs/internals/consensus.md.
+ *
+ * Nothing here is durable. After a restart, the next prepare phase recovers the pending rows from the
+ * acceptors.
  */
 
 import type { CodedError } from '../../base/errors.ts';
@@ -16,16 +19,16 @@ const noBytes = new Uint8Array(0);
 const noRows: ReadonlyMap<RowKey, Row> = new Map();
 const noRecords: readonly RecordId[] = [];
 
-/** What the first record of a slot builds upon: it comes before all others. */
+/** The ancestor of a slot's first record. It sorts before every real record. */
 const origin: RecordId = { ballot: { round: 1, node: '', draw: 0 }, number: 0 };
-/** Records name so many that they build upon, and only for so long after their ballot was won, milliseconds. */
+/** A record lists at most `ancestorsMax` ancestors, and only for `ancestorsMs` after its ballot was won. */
 const ancestorsMax = 8;
 const ancestorsMs = 10_000;
 
-/** So many keys of all slots together are remembered to be known. */
+/** The capacity of `LatestVersions`, in keys, across all slots. */
 const knownMax = 131_072;
 
-/** What is held of a key; without a row the stamp is that of the last flush. */
+/** A key's stored row and its timestamp. For an absent key, the timestamp is the flush mark. */
 export interface Held {
   readonly row: Row | undefined;
   readonly stamp: Stamp;
@@ -37,15 +40,18 @@ export function isSame(one: Held, other: Held): boolean {
 }
 
 /**
- * The rows that are known to be the newest, by their stamps: while a node leads a slot nobody else decides anything, so what it read or
- * wrote last of a key is the newest.
+ * A bounded cache of the latest timestamp of each key that a leader has read from a quorum or written. No
+ * other node commits to the slot during a ballot, so these keys need no validation (step 4 of the write
+ * path).
  */
 export class KnownRows {
-  /** When the young ones are half of all there may be, the old ones are forgotten. */
+  /** Two generations approximate LRU: when `#recent` reaches half the capacity, it replaces `#old`. */
   #young: Map<RowKey, Known> = new Map();
   #old: Map<RowKey, Known> = new Map();
 
-  /** Undefined if it was not this lead that learned it, or if it is forgotten. */
+  /**
+   * Returns the key's latest version, or undefined if it was evicted or recorded under another leadership.
+   */
   of(rowKey: RowKey, lead: Lead): Held | undefined {
     const known = this.#young.get(rowKey) ?? this.#old.get(rowKey);
     return known?.lead === lead ? known : undefined;
@@ -59,36 +65,42 @@ export class KnownRows {
       this.#young.set(rowKey, known);
     }
     known.lead = lead;
-    // Not the row itself, which may be large.
+    // Record only that the row exists, since it may be large.
     known.row = row && noBytes;
     known.stamp.set(stamp);
   }
 }
 
-/** Written over in place: new ones would live just long enough for the garbage collector to copy them. */
+/** Updated in place: fresh entries would live just long enough for the garbage collector to copy them. */
 interface Known {
   lead: Lead;
   row: Row | undefined;
   readonly stamp: Stamp;
 }
 
-/** A ballot that this node has won: it leads the slots that were promised together. */
+/** The result of a successful prepare phase: this node leads every slot of the group. */
 export interface WonBallot {
   readonly ballot: Ballot;
   readonly epoch: number;
   /** Monotonic milliseconds. */
   readonly wonAt: number;
-  /** The latest record of each slot that a majority knew of then: it may be decided, or come to nothing. */
+  /** The highest record that the promises reported for each slot. It may or may not have been committed. */
   readonly found: ReadonlyMap<number, RedoRecord>;
-  /** What this node writes is stamped above all that was decided before: it need not look at a row to write over it. */
+  /**
+   * True if this node's clock has passed every timestamp in the promises, so that a write need not read the
+   * row it replaces (step 3).
+   */
   readonly isAbove: boolean;
-  /** An owner promised a slot to a higher ballot, and takes no records of this one: the next round asks for another. */
+  /**
+   * True if an acceptor has promised a higher ballot and rejects this one's records. The next batch prepares
+   * again.
+   */
   isContested: boolean;
-  /** Those of its slots that had a round, by their place in the group. */
+  /** The state of each slot that has run a batch, indexed by its position in the group. */
   readonly leads: (Lead | undefined)[];
 }
 
-/** @param fate in place of a lead: what became of the record that was asked about */
+/** @param fate the outcome of the record in doubt, passed instead of a leadership if an acceptor knew it */
 export type LeadDone = (error: CodedError | undefined, lead: Lead | undefined, fate?: Fate) => void;
 
 export class Lead {
@@ -96,23 +108,23 @@ export class Lead {
   readonly won: WonBallot;
   readonly ballot: Ballot;
   readonly epoch: number;
-  /** Of the latest record. */
+  /** The number of the latest proposed record. */
   number = 0;
-  /** Rows that the next record has to carry. */
+  /** Rows that a write quorum may not have applied yet. The next record must carry them (invariant 3). */
   pending: ReadonlyMap<RowKey, Row>;
-  /** See `RedoRecord.flushes`: of what is pending, and of the next record. */
+  /** The flush marks that apply to the pending rows and the next record. See `RedoRecord.flushes`. */
   flushes: readonly FlushMark[];
   /** See `RedoRecord.ancestors`. */
   readonly #ancestors: readonly RecordId[];
-  /** What was pending before the latest record. */
+  /** The pending rows as they were before the latest record, for `withdraw`. */
   #carried: ReadonlyMap<RowKey, Row> = noRows;
   /**
-   * Something may be undecided: the next round writes, if only an empty record. So what a read does not show will not
-   * appear later.
+   * True if acceptors may hold an uncommitted record. The next batch then commits a record, even an empty
+   * one, so that a write that a read did not see cannot appear later (invariant 5).
    */
   isOpen = true;
   readonly #known: KnownRows;
-  /** The number of the latest record that was decided; 0 for none. */
+  /** The number of the latest committed record of this ballot; 0 if there is none. */
   decided = 0;
 
   constructor(won: WonBallot, slot: number, known: KnownRows) {
@@ -129,8 +141,9 @@ export class Lead {
   }
 
   /**
-   * Goes by these flushes from now on. What was found and is older than one that was answered is dead by it, or was never decided.
-   * The next round writes, so that a majority knows of them before it shows that a key is gone.
+   * Adopts the slot's current flush marks. Recovered rows that predate a flush are dropped: they were either
+   * flushed or never committed. After a new mark, the next batch commits a record, so that a majority knows
+   * the mark before a client sees a key missing.
    */
   goBy(flushes: readonly FlushMark[]): void {
     if (flushes === this.flushes) return;
@@ -140,7 +153,7 @@ export class Lead {
     if (found !== undefined && this.decided === 0) this.pending = this.#unflushed(this.pending, found);
   }
 
-  /** The record of the next round: what it writes, over what is pending. */
+  /** Builds the next record: the pending rows, overlaid with the rows that the batch wrote. */
   next(written: ReadonlyMap<RowKey, Row>, now: number): RedoRecord {
     this.#carried = this.pending;
     const rows = this.pending.size === 0 ? written : new Map([...this.pending, ...written]);
@@ -151,22 +164,26 @@ export class Lead {
     return { ballot: this.ballot, number: this.number, ancestors, flushes: this.flushes, rows };
   }
 
-  /** The latest record is not to be decided. Some owners may hold it, so that another has to take its place. */
+  /** Abandons the latest record. Some acceptors may hold it, so another record must supersede it. */
   withdraw({ number }: RecordId): void {
     if (number === this.number) this.pending = this.#carried;
   }
 
-  /** What became of a record that this node wrote for the slot under an earlier ballot, and did not decide; see `fateOf`. */
+  /**
+   * Returns the outcome of a record that this node left in doubt under an earlier ballot, or undefined if it
+   * is unknown. See `fateOf`.
+   */
   fateOf(record: RedoRecord): Fate | undefined {
     const { ballot, decided: number } = this;
     const fate = number === 0 ? undefined : fateOf(record, { ballot, number }, this.#ancestors);
     if (fate !== 'decided' || !this.flushes.some((mark) => isLaterFlush(mark, record.flushes))) return fate;
-    // It is void only if this lead dropped all of it: one in between may have decided it before.
+    // The record is void only if this leader recovered it and dropped all its rows. An intermediate leader
+    // may have committed it.
     const isFound = compareBallots(this.#ancestors[0]!.ballot, record.ballot) === 0;
     return isFound && this.#unflushed(record.rows, record).size === 0 ? 'void' : undefined;
   }
 
-  /** Without the rows of databases that were flushed since a record was made. */
+  /** Returns `rows` without those of databases that were flushed after the record was built. */
   #unflushed(rows: ReadonlyMap<RowKey, Row>, { flushes }: RedoRecord): ReadonlyMap<RowKey, Row> {
     const emptied = this.flushes
       .filter((mark) => isLaterFlush(mark, flushes))
@@ -174,12 +191,15 @@ export class Lead {
     return new Map([...rows].filter(([rowKey]) => !emptied.includes(databaseOf(rowKey, 2))));
   }
 
-  /** The newest of a key, to be compared; undefined if this lead did not learn it, or it is forgotten. */
+  /**
+   * Returns the latest version of a key, for comparison only; undefined if it is not cached for this
+   * leadership.
+   */
   newestOf(rowKey: RowKey): Held | undefined {
     return this.#known.of(rowKey, this);
   }
 
-  /** A quorum told the newest of a key since this lead was won. */
+  /** Records the version of a key that a read quorum returned under this ballot. */
   wasRead(rowKey: RowKey, held: Held): void {
     this.#known.learn(rowKey, this, held);
   }
@@ -192,7 +212,10 @@ export class Lead {
     this.#carried = noRows;
   }
 
-  /** The rows of a record lie among those of a majority. A later one may be under way; what that wrote stays pending. */
+  /**
+   * Removes from the pending rows those that a write quorum has applied. Rows written by a later record stay
+   * pending.
+   */
   wasApplied({ rows }: RedoRecord): void {
     const { pending } = this;
     const left =
@@ -201,7 +224,10 @@ export class Lead {
   }
 }
 
-/** The word of a replica that may have forgotten something is no word; nor is that of one that owns the slot no more. */
+/**
+ * Returns true if this node may vote for the slot: it is a replica, and is not still recovering data that it
+ * may have lost.
+ */
 export function mayVote({ plans, readiness }: NodeContext, slot: number): boolean {
   return plans.of(slot).selfIsTarget && readiness.mayAnswer(slot, true);
 }

@@ -1,6 +1,9 @@
 /**
- * Guards: a record tells the stamps of the keys that its round ran on without asking anybody, and an owner takes it only if it holds the
- * same. With three owners that one and the leader are a read quorum, so the first write of a key needs no READ before it.
+ * Preconditions let a record validate its own read set. See "Preconditions" in docs/internals/consensus.md.
+ *
+ * The record lists the timestamps of the keys that its batch read locally, and a follower accepts it only if
+ * it holds the same ones. With three replicas, that follower and the leader form a read quorum, so steps 4
+ * and 5 of the write path share a round trip.
  */
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
@@ -12,24 +15,26 @@ import { compareStamps, rowStamp, STAMP_BYTES, type Stamp } from '../../rows/row
 
 export interface Guard {
   readonly rowKey: RowKey;
-  /** Without a row that of the last flush. */
+  /** The timestamp that the batch read. For an absent key, the flush mark. */
   readonly stamp: Stamp;
 }
 
 export const NO_GUARDS: readonly Guard[] = [];
 
-/** A round that saw more keys asks for them. */
+/** A batch with more unvalidated keys reads them from a quorum instead. */
 export const GUARDS_MAX = 255;
 
 /**
- * Whether the leader and any other owner are a read quorum. Both others are to be live: the leader takes the record only after one of
- * them, so with one alone two disks would write one after the other.
+ * Returns true if the leader and either follower form a read quorum. Both followers must be live: the leader
+ * accepts only after a follower has, so with a single follower the two disk writes would be sequential.
  */
 export function mayGuard({ targets, remotesLive, otherMask }: Plan, r: number): boolean {
   return r === 2 && otherMask === 0 && targets.length === 3 && remotesLive.length === 2;
 }
 
-/** Whether a replica holds just that, durably. False also where it cannot tell. */
+/**
+ * Returns true if the replica durably holds exactly that timestamp. Returns false if the row cannot be read.
+ */
 export function isMet(replica: Replica, { rowKey, stamp }: Guard): boolean {
   if (replica.isPending(rowKey)) return false;
   if (replica.holdsStamp(rowKey, stamp)) return true;
@@ -50,7 +55,7 @@ export function writeGuards(writer: ByteWriter, guards: readonly Guard[]): void 
   }
 }
 
-/** @throws CodedError `protocol` for what is no row key */
+/** @throws CodedError `protocol` for an invalid row key */
 export function readGuards(reader: ByteReader): readonly Guard[] {
   const guards: Guard[] = [];
   for (let left = reader.u8(); left > 0; left--) {

@@ -1,9 +1,12 @@
 /**
- * A node asks for the lead of a group of slots: a majority of their owners promises to take nothing from lower ballots any more,
- * and tells the latest record of each slot that it took.
+ * Paxos phase 1, on the candidate: step 2 of the write path in docs/internals/consensus.md.
  *
- * Whoever is outbid, or refused for a moment, tries again after a while that grows: two nodes that both believe to be in charge must not
- * outbid each other for ever.
+ * The candidate sends PREPARE (1a) for a group of slots. Each acceptor durably promises to reject lower
+ * ballots, and reports its latest accepted record of each slot in PROMISE (1b). With promises from a
+ * majority, the candidate leads the group and adopts the highest record of each slot (invariant 3).
+ *
+ * A candidate that is outbid retries with randomized exponential backoff, so that duelling proposers do not
+ * livelock.
  */
 
 import type { CodedError, ErrorCode } from '../../base/errors.ts';
@@ -29,15 +32,15 @@ import { ServedByOther } from '../shared/served-by-other.ts';
 import type { WonBallot } from './leadership.ts';
 import { mayVote } from './leadership.ts';
 
-/** The first pause after a refusal, milliseconds; it doubles up to the second. */
+/** The initial backoff, in milliseconds. It doubles up to `backoffMsMax`. */
 const pauseMs = 4;
 const pauseMsMax = 64;
 
-/** Who waits for the lead. */
+/** A batch that waits for leadership of its slot. */
 export interface BallotWaiter {
   readonly slot: number;
   readonly deadline: number;
-  /** A record of which it wants to know what became: once another node tells that, it needs no lead. */
+  /** A record in doubt. If an acceptor reports its outcome, the waiter no longer needs leadership. */
   readonly record: RecordId | undefined;
   readonly done: (error: CodedError | undefined, fate?: Fate) => void;
 }
@@ -52,30 +55,31 @@ export class BallotFlight extends Flight {
   readonly #won: (won: WonBallot) => void;
   readonly #over: () => void;
   #waiters: BallotWaiter[] = [];
-  /** Whose record this ballot asks about. */
+  /** The waiter whose record in doubt the current PREPARE names. */
   #asker: BallotWaiter | undefined = undefined;
   #plan: Plan;
   #ballot: Ballot | undefined = undefined;
-  /** The highest round that was heard of. */
+  /** The highest ballot round seen so far. */
   #round: number;
   #promised: OwnerBits;
-  /** Asked, and not heard from. */
+  /** Acceptors whose reply is outstanding. */
   #waiting: OwnerBits;
   readonly #found: Map<number, RedoRecord> = new Map();
   #isAbove = true;
   #wasRefused = false;
-  /** Owners that are reached and may not answer. */
+  /** The number of acceptors that are reachable but may not vote yet. */
   #notReady = 0;
   #tries = 0;
   #againAt = Number.POSITIVE_INFINITY;
   #isOver = false;
 
   /**
-   * @param round the highest that was heard of
-   * @param vain so many leads of the group before ended without a decision
-   * @param otherLeader another node that was heard to lead the group lately: then this one does not ask yet
-   * @param won told before those who wait
-   * @param over told before them too, won or not: the flight takes no more waiters
+   * @param round the highest ballot round seen so far
+   * @param failedBallots how many consecutive ballots of the group left a record in doubt; lengthens the
+   *   initial backoff
+   * @param otherLeader returns another node that recently led the group, in which case this node holds back
+   * @param won called on success, before the waiters
+   * @param onEnd called on success or failure, before the waiters; no waiter may join afterwards
    */
   constructor(
     context: NodeContext,
@@ -115,7 +119,7 @@ export class BallotFlight extends Flight {
 
   #ask(): void {
     const { self, links, plans, flights } = this.#context;
-    // Answers to the ballot before are not waited for.
+    // Ignore late replies to the previous ballot.
     if (this.#ballot !== undefined) flights.renumber(this);
     const plan = plans.of(this.#slot);
     this.#plan = plan;
@@ -166,7 +170,10 @@ export class BallotFlight extends Flight {
     } else this.#check();
   }
 
-  /** @param highest no row that it holds is stamped above */
+  /**
+   * Handles PROMISE (1b).
+   * @param highest an upper bound on the timestamps of the acceptor's rows
+   */
   promisedBy(peer: NodeId, highest: Stamp, found: ReadonlyMap<number, RedoRecord>): void {
     if (this.#isOver || !this.#waiting.delete(peer)) return;
     if (isTooFarAhead(this.#context, highest)) this.#isAbove = false;
@@ -197,7 +204,7 @@ export class BallotFlight extends Flight {
     this.#lose(peer);
   }
 
-  /** What became of its record is all that it wanted. */
+  /** Releases a waiter that only needed the outcome of its record. */
   #tell(waiter: BallotWaiter, fate: Fate): void {
     if (this.#isOver || !this.#waiters.includes(waiter)) return;
     this.#waiters = this.#waiters.filter((other) => other !== waiter);
@@ -214,7 +221,7 @@ export class BallotFlight extends Flight {
     this.#lose(peer);
   }
 
-  /** What it promised may be lost with its disk. */
+  /** The acceptor restarted and may have lost its promise with its disk: start over. */
   override peerReborn(peer: NodeId): void {
     if (this.#promised.has(peer)) this.#ask();
   }
@@ -227,11 +234,11 @@ export class BallotFlight extends Flight {
     if (this.#waiting.delete(peer)) this.#check();
   }
 
-  /** Whether a majority may still promise. If not, there is another try, or too few are there. */
+  /** Schedules a retry if the ballot was outbid, and fails if a majority can no longer promise. */
   #check(): void {
     if (this.#isOver) return;
     if (this.#wasRefused) {
-      // Those who are silent may stay so.
+      // Do not wait for the remaining acceptors, which may never reply.
       if (this.#againAt === Number.POSITIVE_INFINITY) this.#pause();
       return;
     }
@@ -242,7 +249,10 @@ export class BallotFlight extends Flight {
     this.#finish(error);
   }
 
-  /** This node is not in charge, and another one leads, or will: it is for that one to do what is to be done. */
+  /**
+   * Redirects the waiters to `leader`, since this node is not the first live replica. Waiters with a record
+   * in doubt stay.
+   */
   #leaveTo(leader: NodeId | undefined): void {
     if (leader === undefined) return;
     const leaving = this.#waiters.filter(({ record }) => record === undefined);
@@ -261,7 +271,7 @@ export class BallotFlight extends Flight {
     const late = this.#waiters.filter(({ deadline }) => now >= deadline);
     if (late.length > 0) {
       this.#waiters = this.#waiters.filter(({ deadline }) => now < deadline);
-      // With the last one goes the ballot: nobody waits for it any more.
+      // Abandon the ballot with its last waiter.
       if (this.#waiters.length === 0) this.#end();
       for (const { done } of late) done(deadlineError(this.#context, 'update', 'fail'));
     }

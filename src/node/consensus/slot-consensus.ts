@@ -1,8 +1,14 @@
 /**
- * Strict slots: keys of linearizable policies are read, changed and written by one node at a time, which leads their slot.
+ * Multi-Paxos for linearizable keys, with one log per hash slot. docs/internals/consensus.md describes the
+ * protocol; the steps and invariants cited in this folder are numbered there.
  *
- * This handler keeps which slots this node leads, carries out what the rounds of a slot ask for (a lead, a record, the
- * word of a majority that the lead still holds), and answers the other members as an owner. See docs/internals/consensus.md.
+ * `SlotConsensus` plays both roles:
+ *
+ * - As proposer, it tracks the ballots that this node has won, and serves `leader-path.ts`:
+ *   `acquireLeadership` runs phase 1 (`prepare-phase.ts`), `propose` runs phase 2 (`accept-phase.ts`), and
+ *   `confirm` checks leadership for reads (`leadership-check.ts`).
+ * - As acceptor, it handles PREPARE, RECORD, DECIDED and CONFIRM. The durable acceptor state is in
+ *   `RedoRecords`.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -56,16 +62,19 @@ import { type Guard, isMet, readGuards } from './preconditions.ts';
 import { BallotFlight } from './prepare-phase.ts';
 import { FetchFlight } from './state-transfer.ts';
 
-/** While a slot is led, others are not promised it: not for so long after its leader was heard, milliseconds. */
+/**
+ * After hearing from a live leader, an acceptor refuses other candidates for this long, in milliseconds.
+ * Safety does not depend on it.
+ */
 const leadQuietMs = 50;
 const tickEveryMs = 50;
-/** A record that nobody finished is seen to after so long, milliseconds. */
+/** A record that stays unfinished for this long is superseded by a new one, in milliseconds. */
 const unfinishedMs = 2000;
 const finishEveryMs = 500;
-/** So many slots are finished at a time: clients' requests go first. */
+/** The most slots whose records are finished concurrently, so that client requests keep priority. */
 const finishingMax = 2;
 
-/** As they are sent. */
+/** The outcomes of a record in doubt, indexed by their wire encoding. */
 const fates: readonly (Fate | undefined)[] = [undefined, 'decided', 'void'];
 
 export class StrictSlots implements FamilyHandler {
@@ -73,19 +82,22 @@ export class StrictSlots implements FamilyHandler {
   readonly #context: NodeContext;
   readonly #records: RedoRecords;
   readonly #random: Random;
-  /** The ballots that this node won, by group of slots: see `RedoRecords.groupOf`. */
+  /** The ballots that this node has won, by slot group. See `RedoRecords.groupOf`. */
   readonly #won: Map<number, WonBallot> = new Map();
   readonly #known: KnownRows = new KnownRows();
-  /** Ballots that are asked for, by group. */
+  /** The prepare phases in progress, by group. */
   readonly #ballots: Map<number, BallotFlight> = new Map();
-  /** When the leader of a slot was heard last, by group, monotonic. */
+  /** When each group's leader was last heard from, in monotonic milliseconds. */
   readonly #heardAt: Float64Array;
-  /** The highest round that was heard of, by group: where others promised it above the ballots of this node. */
+  /** The highest ballot round that outbid this node, by group. */
   readonly #rounds: Map<number, number> = new Map();
-  /** How many leads in a row ended without a decision, by group: an owner may need a while to learn that it is one. */
+  /**
+   * Consecutive ballots that left a record in doubt, by group. They cause backoff: a new replica may need
+   * time to learn of its epoch.
+   */
   readonly #vain: Map<number, number> = new Map();
   #tickAt = 0;
-  /** Has the coordinator of a key write a record in the place of those that were left behind in its slot. */
+  /** Asks the key's leader to commit a record that supersedes the slot's unfinished one. */
   finish: (rowKey: RowKey, done: () => void) => void = (_, done) => done();
   /** Returns true if the key's own policy sends its writes through the leader; false if only some requests ask for that. */
   isAlwaysLed: (rowKey: RowKey) => boolean = () => true;
@@ -100,19 +112,22 @@ export class StrictSlots implements FamilyHandler {
   }
 
   /**
-   * Whether requests of a policy go by the lead of their slot: linearizable ones where there are several members, or were when
-   * a record was left behind. A slot with one owner too, since another member may flush it.
+   * Returns true if requests under `policy` go through the slot's leader. That holds for linearizable
+   * policies, unless the cluster has a single member and the slot has no unfinished record. It holds even for
+   * N=1, because another member may flush the slot.
    */
   isLed(policy: Policy, slot: number): boolean {
     if (!isSerial(policy, this.#context.n)) return false;
     return this.#context.topology.members.length !== 1 || this.#records.keepsRows(slot);
   }
 
-  // What rounds ask for.
+  // Proposer.
 
   /**
-   * The lead of a slot, at once where this node has it.
-   * @param record one of which to find out what became: if another node knows that, there is no lead
+   * Calls `done` with the leadership of a slot: synchronously if this node holds a ballot, and otherwise
+   * after phase 1 (step 2).
+   * @param record a record in doubt; if an acceptor knows its outcome, `done` receives that instead of a
+   *   leadership
    */
   lead(slot: number, deadline: number, done: LeadDone, record?: RecordId): void {
     const group = this.#records.groupOf(slot);
@@ -165,7 +180,7 @@ export class StrictSlots implements FamilyHandler {
     return !plans.of(slot).selfIsTarget || !isBelow(ballot, this.#records.promised(slot));
   }
 
-  /** Sends the next record of a slot that this node leads (`Lead.next`). */
+  /** Runs phase 2 (steps 5 to 8) for a record built by `Leadership.nextRecord`. */
   write(
     lead: Lead,
     record: RedoRecord,
@@ -184,38 +199,38 @@ export class StrictSlots implements FamilyHandler {
     new RecordFlight(this.#context, this.#records, lead, record, guards, w, deadline, ended).start();
   }
 
-  /** Asks a majority, and at least `r`, whether this node still leads a slot. */
+  /** Checks with a majority, and at least `r` replicas, that this node still leads the slot. */
   confirm(lead: Lead, r: number, deadline: number, done: (isHeld: boolean) => void): void {
     this.#heard(lead.slot);
     if (!this.#isHeld(lead.won, lead.slot)) done(false);
     else new ConfirmFlight(this.#context, lead, r, deadline, done).start();
   }
 
-  /** Whether the next round of its slot would have this lead. */
+  /** Returns true if the leadership is still current, as far as this node knows. */
   holds({ slot, won }: Lead): boolean {
     return this.#won.get(this.#records.groupOf(slot)) === won && this.#isHeld(won, slot);
   }
 
-  /** The lead is in doubt: the next round asks for it anew, with the slots that it was won with. */
+  /** Gives up the ballot of the slot's whole group. The next batch prepares again. */
   drop({ slot, won }: Lead): void {
     const group = this.#records.groupOf(slot);
     if (this.#won.get(group) === won) this.#won.delete(group);
   }
 
-  /** The leader of a slot is there. */
+  /** Records that the slot's leader is active. */
   #heard(slot: number): void {
     this.#heardAt[this.#records.groupOf(slot)] = this.#context.now();
   }
 
   /**
-   * Takes over what a peer promised and took of a partition. Before its rows are compared: what it merges later is in the
-   * record that came.
+   * Copies a peer's promises and records for a partition. Call this before comparing rows with the peer, so
+   * that any row it applies after the comparison is in a fetched record.
    */
   takeOver(partition: number, peer: NodeId, done: (error: CodedError | undefined) => void): void {
     new FetchFlight(this.#context, this.#records, partition, peer, done).start();
   }
 
-  // As an owner.
+  // Acceptor, and dispatch of replies to the proposer.
 
   message(link: Link, type: number, id: number, reader: ByteReader): void {
     const { flights } = this.#context;
@@ -285,7 +300,8 @@ export class StrictSlots implements FamilyHandler {
   }
 
   #outbid(link: Link, id: number, slot: number, ballot: Ballot, fate?: Fate): void {
-    // A record that others built upon may have lost its rows to a flush.
+    // An ancestor's rows may have been dropped by a flush, so the former leader needs the marks to interpret
+    // the outcome.
     if (fate !== undefined) tellFlushes(this.#context, link, slot);
     const writer = this.#context.links.writer(link);
     if (writer === undefined) return;
@@ -299,7 +315,10 @@ export class StrictSlots implements FamilyHandler {
     if (writer !== undefined) writeReadFlushedUpTo(writer, id, STAMP_NONE);
   }
 
-  /** An owner promised a slot to a higher ballot. It may say so when the majority was already there. */
+  /**
+   * Records that an acceptor has promised a higher ballot. Its OUTBID may arrive after a majority has already
+   * replied.
+   */
   #heardOf(slot: number, ballot: Ballot): void {
     const group = this.#records.groupOf(slot);
     this.#rounds.set(group, Math.max(this.#rounds.get(group) ?? 0, ballot.round));
@@ -331,7 +350,10 @@ export class StrictSlots implements FamilyHandler {
     }
   }
 
-  /** Who leads the slot and is there, if it is not `node`: two rivals would end each other's writes. */
+  /**
+   * Returns the slot's leader if it is live, recently active and not `node`. Duelling leaders would abort
+   * each other's writes.
+   */
   #otherLeader(slot: number, node: NodeId): NodeId | undefined {
     const { links, now } = this.#context;
     const heardAt = this.#heardAt[this.#records.groupOf(slot)]!;
@@ -340,7 +362,11 @@ export class StrictSlots implements FamilyHandler {
     return now() - heardAt < leadQuietMs && links.isLive(leader) ? leader : undefined;
   }
 
-  /** @throws CodedError `protocol` for rows that make no sense */
+  /**
+   * Handles RECORD (phase 2a, step 5). Replies STORED (2b) once the record is durable, unless a higher ballot
+   * was promised (invariant 1).
+   * @throws CodedError `protocol` for a malformed row, or one of another slot
+   */
   #take(link: Link, id: number, slot: number, reader: ByteReader): void {
     const context = this.#context;
     const { replica } = context;
@@ -392,7 +418,7 @@ export class StrictSlots implements FamilyHandler {
     }
   }
 
-  /** Tells all that this replica promised and took of a partition. */
+  /** Handles FETCH: sends this acceptor's promises and records for a partition. */
   #tell(link: Link, id: number, partition: number): void {
     const { links, replica } = this.#context;
     const { slotFirst, slotEnd } = replica.horizons.slotsOf(partition);
@@ -410,9 +436,9 @@ export class StrictSlots implements FamilyHandler {
     if (writer !== undefined) writeFamilyHead(writer, FETCHED_ALL, id);
   }
 
-  // Time and members.
+  // Membership changes and timers.
 
-  /** Slots that belong to others by now keep nothing here. */
+  /** Drops the acceptor state of slots that this node no longer replicates. Ballots end with their epoch. */
   topologyChanged(): void {
     const { plans } = this.#context;
     this.#records.keepOnly((slot) => plans.of(slot).selfIsTarget);
@@ -421,7 +447,10 @@ export class StrictSlots implements FamilyHandler {
     this.#heardAt.fill(Number.NEGATIVE_INFINITY);
   }
 
-  /** Whoever was cut off may have lost its leads to others: the next round of each slot asks anew, before it writes. */
+  /**
+   * Drops all ballots: a node that was partitioned may have been outbid. Each group prepares again before its
+   * next write.
+   */
   livenessChanged(): void {
     this.#won.clear();
   }
@@ -441,11 +470,12 @@ export class StrictSlots implements FamilyHandler {
     for (const rowKey of this.#records.unfinished(now - unfinishedMs)) {
       const slot = rowKeySlot(rowKey);
       if (!this.#context.plans.of(slot).selfIsTarget) {
-        // It came late, or the slot went to others while this node was down: its owners do not tell it anything.
+        // The record arrived late, or the slot moved while this node was down. Its replicas will never send
+        // DECIDED here.
         this.#records.forget(slot);
         continue;
       }
-      // The others soon.
+      // Continue with the rest on the next tick.
       if (this.#finishing >= finishingMax) return;
       this.#finishing++;
       this.finish(rowKey, finished);
@@ -454,7 +484,7 @@ export class StrictSlots implements FamilyHandler {
   }
 }
 
-/** @throws CodedError `protocol` for a number that is no slot */
+/** @throws CodedError `protocol` for a slot number that is out of range */
 function slotOf(reader: ByteReader): number {
   const slot = reader.u16();
   if (slot < SLOT_COUNT) return slot;

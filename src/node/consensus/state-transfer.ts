@@ -1,6 +1,7 @@
 /**
- * Takes over what another owner promised and took of the slots of a partition: after this node lost its disk, and when the
- * partition moves here. Done when it is durable.
+ * State transfer: copies a peer's promises and accepted records for the slots of one partition. A node does
+ * this after losing its disk, and when rebalancing moves the partition to it. The transfer completes when the
+ * copies are durable.
  */
 
 import { CodedError, type ErrorCode } from '../../base/errors.ts';
@@ -14,7 +15,7 @@ import { observeRow } from '../shared/context.ts';
 import { Flight } from '../shared/in-flight-requests.ts';
 import { learnFlushes } from './flushes.ts';
 
-/** A partition has few slots, and records are small. */
+/** Generous, since a partition has few slots and records are small. */
 const timeoutMs = 5000;
 
 export class FetchFlight extends Flight {
@@ -23,7 +24,7 @@ export class FetchFlight extends Flight {
   readonly #partition: number;
   readonly #peer: NodeId;
   readonly #done: (error: CodedError | undefined) => void;
-  /** Answers that are not durable yet, and the end of them. */
+  /** The number of fetched slots that are not durable yet, plus one until FETCHED_ALL arrives. */
   #pending = 1;
   #isOver = false;
 
@@ -68,7 +69,7 @@ export class FetchFlight extends Flight {
     this.#records.adopt(slot, promised, record, { stored });
   }
 
-  /** One thing less to wait for. */
+  /** Counts down `#pending`: called for FETCHED_ALL, and for each slot that has become durable. */
   fetchedAll(): void {
     if (--this.#pending === 0) this.#finish(undefined);
   }

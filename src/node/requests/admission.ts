@@ -1,5 +1,7 @@
 /**
- * Whether this node takes a request now, until when, by which policy, and whether it may coordinate one for a key of others.
+ * Admission control: whether this node accepts a request, with which policy and deadline, and whether it may
+ * coordinate the request as a fallback node. Also defines the dependencies that reads, writes and updates
+ * share.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -18,9 +20,9 @@ export class Admission {
   readonly #context: NodeContext;
   readonly #policies: Policies;
   readonly #rounds: Pick<Rounds, 'waiting'>;
-  /** Set while the node can take requests. */
+  /** True while the node can accept requests. */
   isServing = false;
-  /** Why it cannot, in words, when it is not that the node starts or stops. */
+  /** Why the node is not serving, if the reason is neither startup nor shutdown. */
   closedBecause: string | undefined = undefined;
   #isDrained = false;
 
@@ -30,34 +32,37 @@ export class Admission {
     this.#rounds = rounds;
   }
 
-  /** Whether requests are taken. */
+  /** True if the node accepts new requests. */
   get open(): boolean {
     return this.isServing && !this.#isDrained;
   }
 
-  /** Takes nothing new from now on, of clients or of peers that send on what theirs asked; the rest goes on. */
+  /**
+   * Rejects new requests, from clients or forwarded by peers. Requests in progress and replica traffic
+   * continue.
+   */
   drain(): void {
     this.#isDrained = true;
   }
 
-  /** Why requests are not taken, in words. */
+  /** Why requests are rejected, for error messages. */
   get refusalWords(): string {
     const phase = this.#isDrained ? 'this node is draining' : 'this node is starting or stopping';
     return this.closedBecause ?? phase;
   }
 
-  /** Requests that are not answered yet. */
+  /** The number of unanswered requests. */
   get waiting(): number {
     return this.#context.flights.unanswered + this.#rounds.waiting;
   }
 
-  /** Whether this node has taken on as much as it may. */
+  /** True if the node has reached its limit of concurrent requests. */
   get isFull(): boolean {
     const { flights, limits } = this.#context;
     return this.waiting >= limits.requestsMax || flights.isFull(limits.requestsMax);
   }
 
-  /** The error for a request that cannot even begin, or undefined. `forWrite`: it would change data. */
+  /** Returns the error with which to reject a request before it starts, or undefined to admit it. */
   refusal(key: ByteString, forWrite: boolean): CodedError | undefined {
     const context = this.#context;
     const { links } = context;
@@ -72,7 +77,7 @@ export class Admission {
         `the storage of this node failed: ${context.replica.failure.message}`,
       );
     }
-    // A clock that was just corrected is trusted again at once.
+    // Check again, so that a clock that was just corrected is trusted immediately.
     if (forWrite && links.clockDoubted && links.isClockDoubted(context.now(), context.wall()))
       return clockDoubtedError(context, 'written');
     if (this.isFull) {
@@ -93,23 +98,29 @@ export class Admission {
     return undefined;
   }
 
-  /** Who forwarded a request found its policy: another may apply here, for a moment after it was changed. */
+  /**
+   * Returns the policy of a request. A forwarded request keeps the sender's, since nodes disagree briefly
+   * after a policy change.
+   */
   policyOf(key: ByteString, { policy }: RequestOptions, forwarded: boolean): Policy {
     return forwarded && policy !== undefined ? policy : this.#policies.of(key, policy);
   }
 
-  /** When a request that comes now has taken too long. */
+  /** Returns the monotonic deadline of a request that arrives now. */
   deadline(options: RequestOptions): number {
     return this.#context.now() + (options.timeoutMs ?? this.#context.limits.requestTimeoutMs);
   }
 
-  /** Whether this node, no replica of the key, can bring enough nodes together for it. */
+  /** Returns true if this node is a fallback node for the key and can reach a sloppy quorum. */
   canStandIn(plan: Plan, policy: Policy, needed: number): boolean {
     if (policy.strict || !plan.standIns.includes(this.#context.self)) return false;
     return reachableNodes(plan, true) >= quorumOf(needed, plan.replicas.length);
   }
 
-  /** The plan to coordinate by here, after a replica did nothing for want of others; undefined for no. */
+  /**
+   * Returns the plan for coordinating as a fallback node after a replica failed, with no effect, for lack of
+   * a quorum; otherwise undefined.
+   */
   standInAfter(
     error: CodedError | undefined,
     slot: number,
@@ -125,19 +136,19 @@ export class Admission {
 }
 
 /**
- * A peer that knows another epoch sent this, and this node is an owner by neither list of its own: refuse rather
- * than pass it round in circles. The peer tries the next replica.
+ * Returns the error for a forwarded request whose key this node does not replicate in either replica set. The
+ * sender is in another epoch. Rejecting avoids a forwarding loop, and the sender tries the next replica.
  *
- * An owner by the second list alone coordinates what it is sent: who sent it goes by the epoch before or after
- * ours, where this node is one that reads ask. Any node may coordinate; it only counts by its own epoch who must
- * acknowledge.
+ * A node that is only in the second replica set does coordinate: the sender is one epoch ahead or behind,
+ * where this node serves reads. Any node may safely coordinate, because it counts acknowledgements by its own
+ * epoch.
  */
 export function notAReplica(outcome: 'fail' | 'none'): CodedError {
   const message = 'this node is no replica of the key by the topology it knows; nothing was done; try again';
   return new CodedError('unavailable', outcome, message);
 }
 
-/** What reads, writes and updates share. */
+/** The dependencies shared by reads, writes and updates. */
 export interface RequestParts {
   readonly context: NodeContext;
   readonly policies: Policies;

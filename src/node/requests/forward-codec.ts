@@ -1,6 +1,4 @@
-/**
- * The bodies of FORWARD and FORWARD_REPLY: a request on its way to a replica, and its answer.
- */
+/** Encodes and decodes the bodies of FORWARD, which passes a request to a replica, and of FORWARD_REPLY. */
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { BYTES_EMPTY, byteString, bytesOf } from '../../base/bytes.ts';
@@ -11,12 +9,12 @@ import type { UpdateReply } from '../api/api.ts';
 import { UpdateError } from '../api/api.ts';
 import type { ScriptBook } from '../shared/script-registry.ts';
 
-/** Status of a FORWARD_REPLY: what its body holds. */
+/** The status of a FORWARD_REPLY, which determines the layout of its body. */
 export const STATUS_NONE = 0;
 export const STATUS_ROW = 1;
 export const STATUS_WRITTEN = 2;
 export const STATUS_REPLY = 3;
-/** An update named a script by its hash, which is not known there: nothing was done. */
+/** The update named a script by a hash that the receiver does not know. Nothing was executed. */
 export const STATUS_SCRIPT_UNKNOWN = 4;
 export const STATUS_ERROR = 255;
 
@@ -30,7 +28,7 @@ const TAG_BYTES = 4;
 const TAG_ERROR = 5;
 const TAG_LIST = 6;
 
-/** @param context the causal context that the client gave; empty for none */
+/** @param context the client's causal context; empty if there is none */
 export function writeWriteCall(writer: ByteWriter, body: RowBody, context: Uint8Array): void {
   writer.u8(body.kind);
   writer.u48(body.expireAt);
@@ -54,13 +52,13 @@ export interface UpdateCall {
   readonly args: readonly Uint8Array[];
 }
 
-/** Shorter sources are not worth the round trip that it takes where they are not known. */
+/** Shorter scripts are always sent in full: the saving is not worth a round trip on a cache miss. */
 const namedBytesMin = 512;
 
 /**
- * Scripts of libraries have tens of kilobytes, and are run again and again. So an argument that is a source from the book is left empty,
- * and behind the arguments stand its place and its hash.
- * @param isWhole the sources go along all the same, to be kept
+ * Encodes an update. Client libraries run scripts of tens of kilobytes repeatedly, so an argument that is a
+ * registered script is sent empty, and its index and hash follow the arguments.
+ * @param includeSources send the sources too, for the receiver to cache
  */
 export function writeUpdateCall(
   writer: ByteWriter,
@@ -86,7 +84,10 @@ export function writeUpdateCall(
   }
 }
 
-/** Undefined if it names a script that is not in the book. @throws CodedError `protocol` */
+/**
+ * Decodes an update. Returns undefined if it names a script that is not registered here.
+ * @throws CodedError `protocol`
+ */
 export function readUpdateCall(reader: ByteReader, scripts: ScriptBook): UpdateCall | undefined {
   const operation = reader.text();
   const args: Uint8Array[] = [];
@@ -107,7 +108,7 @@ export function readUpdateCall(reader: ByteReader, scripts: ScriptBook): UpdateC
   return { operation, args };
 }
 
-/** Writes what an update answered, tagged by type. */
+/** Encodes an update's reply, tagged by type. */
 export function writeReply(writer: ByteWriter, reply: UpdateReply): void {
   if (reply === null) {
     writer.u8(TAG_NULL);

@@ -1,6 +1,6 @@
 /**
- * The context: what the parts of a node share. One object, made by `Node`, handed to every flight, so
- * that a part says in its code what it touches, and nothing is global.
+ * The state that a node's components share, with helpers for clock checks and common errors. `Node` creates
+ * one context and passes it to every component and request, so nothing is global.
  */
 
 import type { ErrorCode } from '../../base/errors.ts';
@@ -33,67 +33,74 @@ import type { UnsafeUpdates } from './unsafe-updates.ts';
 
 export interface NodeContext {
   readonly self: NodeId;
-  /** The epoch in force at this node: ask for it each time, it changes. */
+  /** The topology of the current epoch. It changes, so do not cache it. */
   readonly topology: Topology;
-  /** N: how long a preference list is now. */
+  /** N: the current length of a preference list. */
   readonly n: number;
   readonly limits: NodeLimits;
   readonly log: Log;
   readonly replica: Replica;
-  /** What this replica promised and took of strict slots. */
+  /** This node's Paxos acceptor state: promises and accepted records. */
   readonly records: RedoRecords;
   readonly openFlushes: OpenFlushes;
-  /** Rows kept for members that are away. */
+  /** Rows held for unavailable members. */
   readonly hints: Hints;
   readonly identity: Identity;
-  /** For which partitions this node may answer reads. */
+  /** Tracks the partitions for which this node may serve reads. */
   readonly readiness: PartitionReadiness;
-  /** What is remembered of the other members' disks. */
+  /** What this node knows about its peers' stored data, to detect data loss. */
   readonly peerRecords: PeerRecords;
   readonly links: Links;
   readonly plans: PlanBook;
   readonly flights: Flights;
   /** Large collections that this node coordinates. */
   readonly collections: Collections;
-  /** Makes the rows of writes under policy `siblings`. */
+  /** Builds the rows of writes under the `siblings` policy. */
   readonly siblings: SiblingComposer;
   readonly scripts: ScriptBook;
-  /** Updates whose keys need another policy. */
+  /** Tracks updates that are unsafe under their key's policy. */
   readonly unsafeUpdates: UnsafeUpdates;
   readonly hedgeBudget: HedgeBudget;
   readonly tally: NodeCounters;
-  /** What work is paid from that no client waits for. */
+  /** The budget for background work. */
   readonly throttle: Throttle;
   /** Monotonic milliseconds. */
   now(): number;
-  /** Wall milliseconds, for expiry and display. Timestamps are compared with `timestampNow`. */
+  /** Wall-clock milliseconds, for expiry and display. Compare timestamps with `timestampNow` instead. */
   wall(): number;
 }
 
-/** The present as a timestamp, milliseconds: the wall clock plus the timestamp offset of the cluster. */
+/**
+ * Returns the current time on the timestamp scale, in milliseconds: the wall clock plus the cluster's
+ * timestamp offset.
+ */
 export function timestampNow(context: Pick<NodeContext, 'wall' | 'identity'>): number {
   return context.wall() + context.identity.offset.ms;
 }
 
-/** How far the clock is behind the timestamps that this node has used, milliseconds; 0 while peers would tolerate the difference. */
+/**
+ * Returns how many milliseconds the clock is behind the timestamps that this node has used, or 0 if peers
+ * would tolerate the difference.
+ */
 export function clockSetBackMs(context: NodeContext, now: number = timestampNow(context)): number {
   const { hlc, timestampUsed } = context.identity;
   const behindMs = Math.max(hlc.time, timestampUsed) - now;
   return behindMs > context.limits.clockOffsetMaxMs ? behindMs : 0;
 }
 
-/** Whether a stamp lies further ahead of our clock than we believe anyone. */
+/** Returns true if a timestamp is ahead of the local clock by more than the tolerated offset. */
 export function isTooFarAhead(context: NodeContext, stamp: Stamp): boolean {
   return stampTime(stamp) > timestampNow(context) + context.limits.clockOffsetMaxMs;
 }
 
 /**
- * Whether a row would lose against one that was stamped while this node's clock was ahead. Such a write must not be acknowledged: it is
- * the later of the two. Possible only until the timestamp offset has been raised and the writes under way at that moment have ended.
+ * Returns true if a row would lose to one that was timestamped while this node's clock was ahead. Such a
+ * write is really the later one, so it must not be acknowledged. This is possible only until the timestamp
+ * offset has been raised and the writes then in flight have ended.
  */
 export function losesToFuture(context: NodeContext, rowKey: RowKey, row: Row): boolean {
   const { identity, limits, replica } = context;
-  // The usual case, without a look at the clock: nothing held here is much newer than the row.
+  // Fast path that avoids reading the clock: no local row is much newer than this one.
   if (identity.hlc.time <= rowTime(row) + limits.clockOffsetMaxMs) return false;
   const isJustRaised = context.now() - identity.offsetRaisedAt < limits.requestTimeoutMs;
   if (!isJustRaised && clockSetBackMs(context) === 0) return false;
@@ -107,13 +114,15 @@ export function losesToFuture(context: NodeContext, rowKey: RowKey, row: Row): b
   }
 }
 
-/** Takes note of a stamp from elsewhere, unless its clock is beyond belief. */
+/** Advances the HLC past a remote timestamp, unless that is too far ahead. */
 export function observeStamp(context: NodeContext, stamp: Stamp): void {
   if (isTooFarAhead(context, stamp)) return;
   context.identity.observe(stamp);
 }
 
-/** Takes note of an intact row that is to be stored: of its stamp, and of whose siblings are in it. */
+/**
+ * Observes an intact row before it is stored: advances the HLC, and records which members wrote its siblings.
+ */
 export function observeRow(context: NodeContext, row: Row): void {
   observeStamp(context, rowStamp(row));
   if (!isSiblingsRow(row)) return;
@@ -126,16 +135,17 @@ export function observeRow(context: NodeContext, row: Row): void {
 }
 
 /**
- * The code a peer is told for a row that was not stored. A disk that became full in the middle of a batch may
- * hold it all the same: that is no refusal the peer may rely on.
+ * Returns the code to send to a peer for a row that was not stored. If the disk filled up during a write
+ * batch, the row may be stored anyway, so the peer must not treat that as a definite refusal.
  */
 export function refusalCode(error: CodedError): ErrorCode {
   return error.code === 'storage-full' && error.outcome === 'unknown' ? 'storage-failed' : error.code;
 }
 
 /**
- * The error for too few replicas. `outcome`, and not the message, says what became of the data.
- * @param notReady replicas that are reached and may not answer: they just started, or lost what they held.
+ * Returns the error for an unreachable quorum. `outcome`, not the message, says what happened to the data.
+ * @param notReady the number of reachable replicas that may not answer, because they are starting or
+ *   rebuilding
  */
 export function quorumError(
   context: NodeContext,
@@ -158,13 +168,16 @@ export function quorumError(
   return new CodedError('quorum-unreachable', outcome, message);
 }
 
-/** The error of a node whose clock most peers contradict. @param done what was not done: `written` */
+/**
+ * Returns the error for a node whose clock disagrees with most peers.
+ * @param action the past participle for "nothing was ...", such as `written`
+ */
 export function clockDoubtedError({ limits }: NodeContext, done: string): CodedError {
   const message = `the clock of this node differs from most others by more than ${limits.clockOffsetMaxMs} ms; nothing was ${done}; use another node`;
   return new CodedError('clock-offset', 'fail', message);
 }
 
-/** The error for a flight that is given up: its time is over, or the node stops. */
+/** Returns the error for a request that timed out or was aborted by shutdown. */
 export function deadlineError(
   context: NodeContext,
   what: string,

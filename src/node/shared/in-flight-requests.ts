@@ -1,8 +1,9 @@
 /**
- * Flights: requests this node coordinates and has not finished. Each has an id, which answers bring
- * back, and a deadline, at which it gives up. The table is the one place that knows what is under
- * way, and limits it. A write that is answered stays until its slowest replica answered too (for WAIT);
- * it is work no client waits for, and has a limit of its own.
+ * The table of requests that this node coordinates and has not finished. Each has an id, which replies echo,
+ * and a deadline. The table is the basis of admission control.
+ *
+ * An acknowledged write stays in the table until its slowest replica has replied (for WAIT). No client waits
+ * for it, so it counts towards a separate limit.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -15,35 +16,41 @@ import type { Link } from '../peers/links.ts';
 
 const idMask = 0x3fff_ffff;
 
-/** The table may hold so many times `requestsMax` flights, the answered ones included. */
+/** The table's capacity as a multiple of `requestsMax`, including answered requests. */
 const tableFactor = 4;
 
-/** A request under way. Each kind overrides the answers it expects; others are stale and ignored. */
+/**
+ * A request in flight. Each subclass overrides the replies that it expects; other replies are stale and
+ * ignored.
+ */
 export abstract class Flight {
   id = 0;
-  /** Its request is answered; it only waits for its last replicas. See `Flights.noteAnswered`. */
+  /**
+   * True if the caller has its answer, and only late replicas are awaited. See
+   * `InFlightRequests.markAnswered`.
+   */
   answered = false;
-  /** Monotonic time to give up at. */
+  /** Monotonic milliseconds. */
   readonly deadline: number;
 
   constructor(deadline: number) {
     this.deadline = deadline;
   }
 
-  /** The deadline passed: answer, and leave the table. */
+  /** Called when the deadline has passed. Must answer the caller and leave the table. */
   abstract expire(): void;
-  /** A member ceased to be live. */
+  /** Called when a member is no longer live. */
   abstract peerLost(peer: NodeId): void;
   /**
-   * A member was started anew: what it acknowledged to this flight may be gone with its disk, and is not counted
-   * any more unless it says so again.
+   * Called when a member has restarted. It may have lost its disk, so its acknowledgement counts only if it
+   * is repeated.
    */
   peerReborn(_peer: NodeId): void {}
-  /** A member became live. */
+  /** Called when a member becomes live. */
   peerBack(_peer: NodeId): void {}
-  /** Another epoch is in force: whoever takes part may have changed, and what counts. */
+  /** Called on a new epoch. The replicas and quorums may have changed. */
   topologyChanged(): void {}
-  /** Time passes: hedge if it is due. */
+  /** Called periodically, for hedging and retries. */
   tick(_now: number): void {}
   readEqual(_link: Link): void {}
   readStamp(_link: Link, _stamp: Stamp): void {}
@@ -62,30 +69,32 @@ export class Flights {
   #flights: Map<number, Flight> = new Map();
   #id: number;
   #answered = 0;
-  /** Set when the node stops: nothing is begun any more. */
+  /** True once the node is stopping. No new request may start. */
   closed = false;
 
-  /** @param firstId random, so that an answer to an earlier run of this node meets no flight of this one. */
+  /**
+   * @param firstId random, so that a reply addressed to an earlier process of this node matches no request
+   */
   constructor(firstId: number) {
     this.#id = firstId & idMask;
   }
 
-  /** Flights whose requests are not answered yet. */
+  /** The number of requests that are not answered yet. */
   get unanswered(): number {
     return this.#flights.size - this.#answered;
   }
 
-  /** Flights that are answered and wait for their last replicas. */
+  /** The number of answered requests that still wait for replicas. */
   get answered(): number {
     return this.#answered;
   }
 
-  /** Whether answered and unanswered flights together are too many for a node that takes `requestsMax`. */
+  /** Returns true if the table, including answered requests, is full. */
   isFull(requestsMax: number): boolean {
     return this.#flights.size >= tableFactor * requestsMax;
   }
 
-  /** Enters a flight and gives it its id (never 0). */
+  /** Adds a request and assigns its id, which is never 0. */
   add(flight: Flight): void {
     do {
       this.#id = (this.#id + 1) & idMask;
@@ -98,7 +107,7 @@ export class Flights {
     return this.#flights.get(id);
   }
 
-  /** Gives a flight that is under way another id: what was asked with the old one is not waited for any more. */
+  /** Assigns a new id to a request, so that replies to the old id are ignored. */
   renumber(flight: Flight): void {
     if (!this.#flights.delete(flight.id)) return;
     this.add(flight);
@@ -108,7 +117,7 @@ export class Flights {
     if (this.#flights.delete(flight.id) && flight.answered) this.#answered--;
   }
 
-  /** A flight is about to answer its request, and may stay in the table for a while. */
+  /** Marks a request as answered. It may stay in the table to collect further replies. */
   noteAnswered(flight: Flight): void {
     if (flight.answered || this.#flights.get(flight.id) !== flight) return;
     flight.answered = true;
@@ -139,7 +148,7 @@ export class Flights {
     for (const flight of [...this.#flights.values()]) flight.topologyChanged();
   }
 
-  /** Gives up everything: the node stops. */
+  /** Expires every request, at shutdown. */
   expireAll(): void {
     this.closed = true;
     for (const flight of [...this.#flights.values()]) flight.expire();

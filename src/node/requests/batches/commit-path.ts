@@ -1,9 +1,10 @@
 /**
- * How a round reads and writes the keys of its slot. There are two ways:
+ * How an update batch reads and commits the keys of its slot. There are two implementations:
  *
- * - `quorum-path.ts`: each key is read from and written to a quorum of its own. Atomic while nodes agree who coordinates.
- * - `leader-path.ts`, for linearizable policies: this node holds the lead of the slot, and what the round writes is one redo
- *   record, decided by the owners as a whole (`src/node/strict/`).
+ * - `quorum-path.ts` reads and writes each key with its own quorum. Updates are atomic only while nodes agree
+ *   on the coordinator.
+ * - `leader-path.ts`, for linearizable keys, runs on the slot's leader and commits the batch atomically as
+ *   one consensus record.
  */
 
 import { CodedError } from '../../../base/errors.ts';
@@ -12,7 +13,9 @@ import type { PartReader } from '../../shared/collections.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import { KeyState, type Outcome } from './transaction-view.ts';
 
-/** Each key has its `outcome`. `again`: nothing was written, and the round is to begin anew. */
+/**
+ * Called once each key has its `outcome`, or with `again` if nothing was written and the batch must restart.
+ */
 export type WrittenDone = (again?: 'again') => void;
 
 export function endAll(states: readonly KeyState[], outcome: Outcome, done: WrittenDone): void {
@@ -21,24 +24,26 @@ export function endAll(states: readonly KeyState[], outcome: Outcome, done: Writ
 }
 
 export interface RoundPath {
-  /** Monotonic time. */
+  /** Monotonic milliseconds. */
   readonly deadline: number;
   begin(done: (error: CodedError | undefined) => void): void;
-  /** Whether a key can be written without being read. */
+  /** Returns true if the key may be written without being read. */
   takesBlind(state: KeyState): boolean;
-  /** Fills in what is held of a key. */
+  /**
+   * Loads the key's row into `state`. It may be the local row, which `confirm` or `write` validates later.
+   */
   read(state: KeyState, done: (error: CodedError | undefined) => void): void;
-  /** The same, of a quorum in any case. */
+  /** Like `read`, but returns a row that needs no later validation. */
   ask(state: KeyState, done: (error: CodedError | undefined) => void): void;
   /**
-   * Makes sure that what was read is the newest, where the round writes nothing. `again`: it may not be.
-   * @param finishes old records are to be replaced as well (`StrictSlots.finish`)
+   * Validates the reads of a batch that wrote nothing. `again` means that they may be stale.
+   * @param forceRecord also supersede the slot's unfinished records (`StrictSlots.finish`)
    */
   confirm(finishes: boolean, done: (failure: CodedError | 'again' | undefined) => void): void;
   write(states: readonly KeyState[], done: WrittenDone): void;
 }
 
-/** Finds out all that a large collection holds, before programs run on it. */
+/** Loads all parts of a large collection, so that transactions can run on it. */
 export function openParts(
   context: NodeContext,
   path: RoundPath,
@@ -55,8 +60,9 @@ export function openParts(
 }
 
 /**
- * What became of a write of several rows: it has come as far as the last of them.
- * @param isOwn else they were only looked at, and others wrote them
+ * Combines the outcomes of several rows. Progress is that of the slowest row, and a partial failure is an
+ * unknown outcome.
+ * @param hasWritten false if the caller only read the rows, which other transactions wrote
  */
 export function outcomeOfAll(ended: readonly Outcome[], isOwn = true): Outcome {
   if (ended.length === 1) return ended[0]!;

@@ -1,6 +1,7 @@
 /**
- * Guarded writes at the replica that is asked: it compares what it holds with what the coordinator ran on, and takes the rows or
- * says no. See `conditional-write.ts`.
+ * The replica's side of a conditional write (`conditional-write.ts`). It compares its rows with the
+ * timestamps that the coordinator read, and stores either all of the new rows or none. Also dispatches OVER,
+ * which is in the same message family.
  */
 
 import type { ByteReader, ByteString } from '../../../base/bytes.ts';
@@ -32,7 +33,7 @@ export class GuardHandler implements FamilyHandler {
   readonly #context: NodeContext;
   readonly #write: WriteOver;
 
-  /** @param write takes a row as that of any write */
+  /** @param write stores a row like an ordinary WRITE */
   constructor(context: NodeContext, write: WriteOver) {
     this.#context = context;
     this.#write = write;
@@ -63,7 +64,10 @@ export class GuardHandler implements FamilyHandler {
     else writeReadStamp(writer, id, answer);
   }
 
-  /** Why nothing is taken: the stamp of something newer, or what keeps this node from telling; undefined if all is well. */
+  /**
+   * Checks the preconditions. Returns the conflicting timestamp, an error code if this node cannot check, or
+   * undefined if they hold.
+   */
   #judge(keys: readonly GuardedKey[]): Stamp | ErrorCode | undefined {
     const { plans, readiness, replica } = this.#context;
     for (const { rowKey, base, row } of keys) {
@@ -73,7 +77,7 @@ export class GuardHandler implements FamilyHandler {
       if (row !== undefined && isTooFarAhead(this.#context, rowStamp(row))) return 'clock-offset';
       if (row !== undefined && !isRowIntact(rowKey, row)) return 'unavailable';
       try {
-        // Mostly both have the same, and its value need not be read.
+        // Fast path: the timestamps usually match, and the value need not be read.
         if (replica.holdsStamp(rowKey, base)) continue;
         const held = replica.held(rowKey);
         const stamp = held === undefined ? replica.flushes.of(rowKey) : rowStamp(held);
@@ -103,11 +107,14 @@ export class GuardHandler implements FamilyHandler {
   }
 }
 
-/** Whether who knows `base`, or made `row` of it, knows all that is held under `stamp`. */
+/**
+ * Returns true if a coordinator that read `base` and computed `row` has seen everything stored under `stamp`.
+ */
 function isCovered(stamp: Stamp, base: Stamp, row: Uint8Array | undefined): boolean {
   const order = compareStamps(stamp, base);
   if (order === 0) return true;
-  // The row itself may have come by another way. Of siblings the greater stamp need not know what the lesser does.
+  // The new row may already have arrived by another route. With siblings, a greater timestamp does not imply
+  // that it subsumes a lesser one.
   if (order > 0) return row !== undefined && compareStamps(stamp, rowStamp(row)) === 0;
   return compareStamps(stamp, STAMP_NONE) === 0 || (!isMade(stamp) && !isMade(base));
 }

@@ -1,11 +1,13 @@
 /**
- * A guarded write in flight: what a round made of its keys, on its way to one other replica, which takes it only if it knows
- * nothing newer than the round ran on. Its yes is the second word of a read quorum and the second copy at once, so a
- * read-modify-write needs one round trip.
+ * The coordinator's side of a conditional write. See "Update batches" in docs/internals/requests.md.
  *
- * Nobody else is sent the rows before that yes, this node included: they may have been made of old values, and would win over
- * newer ones. A replica that is silent may have taken them. Then the next one is asked to take the same rows, never others: were
- * the round run again, it might be on what it wrote itself.
+ * GUARDED sends a batch's new rows and the timestamps it read to one other replica, which stores the rows
+ * only if it holds nothing newer. One acknowledgement both completes the read quorum and confirms the second
+ * copy, so a read-modify-write takes one round trip.
+ *
+ * No other node, the coordinator included, stores the rows before that acknowledgement: rows computed from
+ * stale values would win by timestamp (invariant 1). A silent replica may have stored them, so the next
+ * replica gets the same rows. Rerunning the batch could apply it twice (invariant 3).
  */
 
 import type { CodedError, ErrorCode } from '../../../base/errors.ts';
@@ -18,8 +20,8 @@ import { deadlineError, type NodeContext, quorumError } from '../../shared/conte
 import { Flight } from '../../shared/in-flight-requests.ts';
 
 /**
- * Who said yes. `again`: nobody took anything, since somebody knows something newer, or nobody can tell; the round is to ask a
- * quorum first.
+ * Receives the replica that acknowledged, or `again` if nothing was stored because of a conflict or a
+ * refusal. The batch must then rerun on a quorum read (invariant 2).
  */
 export type GuardedDone = (outcome: { readonly by: NodeId } | 'again' | CodedError) => void;
 
@@ -32,7 +34,7 @@ export class GuardedFlight extends Flight {
   #waiting: NodeId[] = [];
   #askedAt = 0;
   #hedgeAt = Number.POSITIVE_INFINITY;
-  /** Somebody who was asked may have taken the rows, and did not say so. */
+  /** True if a replica may have stored the rows without acknowledging them. */
   #isUncertain = false;
 
   constructor(
@@ -55,7 +57,7 @@ export class GuardedFlight extends Flight {
     this.#goOn();
   }
 
-  /** False when there is nobody left to ask. */
+  /** Sends the write to the next live replica. Returns false if none is left. */
   #askNext(): boolean {
     const { links, now } = this.#context;
     const { remotesLive } = this.#plan;
@@ -72,7 +74,7 @@ export class GuardedFlight extends Flight {
     return false;
   }
 
-  /** Whoever was asked said no, or nothing. */
+  /** Tries the next replica or finishes, once no reply is outstanding. */
   #goOn(): void {
     if (this.#waiting.length > 0) return;
     if (this.#isUncertain || this.#next === 0) {
@@ -102,14 +104,15 @@ export class GuardedFlight extends Flight {
     this.storedBy(link.member.id);
   }
 
-  /** It knows something newer. */
+  /** Handles a conflict: the replica holds a newer row. */
   override readStamp(link: Link): void {
     if (this.#heard(link.member.id)) this.#goOn();
   }
 
   override refusedBy(peer: NodeId, code: ErrorCode): void {
     if (!this.#heard(peer)) return;
-    // Said before anything is taken; any other may have come to one of several rows.
+    // These two codes are sent before anything is stored. After any other, some of the rows may have been
+    // stored.
     if (code !== 'unavailable' && code !== 'clock-offset') this.#isUncertain = true;
     this.#goOn();
   }

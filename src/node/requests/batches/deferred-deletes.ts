@@ -1,11 +1,13 @@
 /**
- * Deletes that found no key while the nodes that might hold it could not be asked (`unseen-rows.ts`).
+ * Deletes that found no key while nodes that might hold it were unavailable (`unseen-rows.ts`).
  *
- * A tombstone written at once would also remove a collection that the delete has not seen, which collections promise not to allow, and
- * tombstones of absent keys would pile up for as long as a member is away. So the coordinator only remembers the timestamp of the delete.
- * If an older string reaches it later, by a hint or by repair, it writes the tombstone under that timestamp.
+ * An immediate tombstone would also remove a collection that the delete never observed, which violates
+ * observed-remove semantics. Tombstones of absent keys would also accumulate for as long as a member is down.
+ * So the coordinator only remembers the delete's timestamp. If an older string arrives later, by hinted
+ * handoff or repair, it writes the tombstone with that timestamp.
  *
- * The table is in memory and bounded. A delete that is dropped from it loses to the write that it did not see.
+ * The table is in memory and bounded. A delete that is evicted from it loses to the write that it did not
+ * see.
  */
 
 import { CodedError } from '../../../base/errors.ts';
@@ -25,10 +27,10 @@ import { type NodeContext, timestampNow } from '../../shared/context.ts';
 import { nextStamp, WriteFlight } from '../quorum/quorum-write.ts';
 
 const bytesMax = 16 * 1024 * 1024;
-/** What an entry takes beside its key, bytes. */
+/** The overhead of an entry in addition to its key, in bytes. */
 const entryBytes = 150;
 
-/** Replicas that are away get the tombstone as a hint. */
+/** Unavailable replicas get the tombstone as a hint. */
 const policy: Policy = { r: 1, w: 1, strict: false };
 
 export class DeferredDeletes {
@@ -57,7 +59,7 @@ export class DeferredDeletes {
     if (this.#stamps.delete(rowKey)) this.#bytes -= rowKey.length + entryBytes;
   }
 
-  /** Told of every row that changes in storage. */
+  /** Called for every row that changes in storage. */
   rowChanged(rowKey: RowKey): void {
     if (this.#stamps.size > 0 && this.#stamps.has(rowKey)) this.#arrived.add(rowKey);
   }
@@ -69,13 +71,13 @@ export class DeferredDeletes {
       try {
         this.#apply(rowKey);
       } catch (error) {
-        // The row is damaged here, and arrives again when it is repaired.
+        // The local row is corrupt. It arrives again once it is repaired.
         if (!(error instanceof CodedError)) throw error;
       }
     }
     const { horizons } = this.#context.replica;
     for (const [rowKey, { time }] of this.#stamps) {
-      // Behind the fence no replica would take the tombstone.
+      // No replica accepts a tombstone that is behind the fence.
       if (this.#bytes <= bytesMax && time > horizons.fence(rowKeySlot(rowKey))) break;
       this.#remove(rowKey);
     }
@@ -88,8 +90,8 @@ export class DeferredDeletes {
     if (stamp === undefined || held === undefined || isTombstone(held) || isSiblingsRow(held)) return;
     this.#remove(rowKey);
     if (compareRowStamp(held, encodeStamp(stamp)) > 0) return;
-    // No other node has seen the timestamp of the delete, so one with a slower clock can stamp a later write below it. Such a write
-    // is recent by both clocks, and arrives at once.
+    // No other node has seen the delete's timestamp, so a node with a slower clock can give a later write a
+    // lower one. Such a write is recent by both clocks and arrives promptly, so keep it.
     const { clockOffsetMaxMs, requestTimeoutMs } = context.limits;
     const isRecent = rowTime(held) >= stamp.time - clockOffsetMaxMs;
     if (isRecent && timestampNow(context) < stamp.time + clockOffsetMaxMs) return;

@@ -1,4 +1,16 @@
-/** How a round reads and writes linearizable keys: as the leader of their slot, in one redo record (`commit-path.ts`). */
+/**
+ * The commit path for linearizable keys (`commit-path.ts`). It runs on the slot's leader, and drives steps 2
+ * to 6 of the write path in docs/internals/consensus.md:
+ *
+ * - Step 2, prepare (Paxos phase 1): `begin` acquires leadership of the slot.
+ * - Step 3, execute: `read` serves the batch from the local rows, overlaid with the pending rows.
+ * - Step 4, validate the read set: `#validateReadSet` reads from a quorum, unless `commit` can attach
+ *   preconditions to the record.
+ * - Steps 5 and 6, accept (Paxos phase 2) and commit: `#propose` sends the batch's rows as one record.
+ *
+ * A read-only batch ends in `validateReads` instead. `#resolveInDoubt` handles a record that was interrupted
+ * by a leader change.
+ */
 
 import { CodedError, type ErrorCode } from '../../../base/errors.ts';
 import { reachableNodes } from '../../../coordinator/plan.ts';
@@ -32,7 +44,9 @@ const noRows: ReadonlyMap<RowKey, Row> = new Map();
 
 type ProposeDone = (error: CodedError | 'again' | undefined, progress?: WriteProgress) => void;
 
-/** A collection that is kept in mind keeps this, and nothing else of the round. */
+/**
+ * A separate function, so that a cached collection that retains the closure does not retain the whole batch.
+ */
 function pendingOf(lead: Lead): Pending {
   return () => lead.pending;
 }
@@ -42,13 +56,13 @@ export class LedPath implements RoundPath {
   readonly #strict: StrictSlots;
   readonly #slot: number;
   readonly #deadline: number;
-  /** The greatest R and W of the keys: beyond a majority they raise its number. */
+  /** The greatest R and W among the keys. They enlarge the quorums if they exceed a majority. */
   #r = 0;
   #w = 0;
   #lead: Lead | undefined = undefined;
-  /** Keys of which only the own copy was looked at: whether it is the newest is asked when the programs have run, or with their record. */
+  /** Keys that were read only locally and may be stale. They are validated after execution (step 4). */
   #unchecked: KeyState[] = [];
-  /** All keys that the programs saw. */
+  /** All keys that the batch has read. */
   #shown: KeyState[] = [];
   #asksFirst = false;
 
@@ -73,12 +87,15 @@ export class LedPath implements RoundPath {
     });
   }
 
-  /** Whether a flush came since the round began: the programs may have seen what it killed. */
+  /** True if a flush arrived after the batch began, so that the batch may have read deleted rows. */
   get #isFlushed(): boolean {
     return this.#context.replica.flushes.isAbove(this.#slot, this.#lead!.flushes);
   }
 
-  /** Nobody takes a record with a row from the future. */
+  /**
+   * Returns an error if a pending row's timestamp is too far ahead, since every acceptor would reject the
+   * record.
+   */
   #clockError({ pending }: Lead): CodedError | undefined {
     for (const row of pending.values()) {
       if (!isTooFarAhead(this.#context, rowStamp(row))) continue;
@@ -128,22 +145,25 @@ export class LedPath implements RoundPath {
     ({ row: state.row, stamp: state.stamp } = this.#seen(state.rowKey, held));
   }
 
-  /** What is to be seen of a key that replicas hold so. */
+  /** Returns the version that the batch sees: the stored version, overlaid with the key's pending row. */
   #seen(rowKey: RowKey, held: Held): Held {
     const { replica } = this.#context;
     const { row, stamp } = held;
     const pending = this.#lead!.pending.get(rowKey);
     if (pending === undefined || replica.isFlushed(rowKey, pending)) return held;
     if (row !== undefined && (isSiblingsRow(pending) || isSiblingsRow(row))) {
-      // The order of their stamps says nothing; who knows more is the newer one.
+      // Timestamps do not order rows with siblings, so merge them.
       const merged = mergeRows(rowKey, row, pending);
       return { row: merged, stamp: rowStamp(merged) };
     }
-    // What is pending is newer than what is among the rows, unless it is there already.
+    // The pending row is newer than the stored one, unless it has already been applied.
     return compareRowStamp(pending, stamp) > 0 ? { row: pending, stamp: rowStamp(pending) } : held;
   }
 
-  /** Asks a quorum for the newest row of a key; that stays the newest while this node leads, unless it writes. */
+  /**
+   * Reads a key from a quorum. The result stays the latest version until this leader writes the key or loses
+   * its ballot.
+   */
   #askQuorum({ rowKey, policy }: KeyState, done: (error: CodedError | undefined, held: Held) => void): void {
     const lead = this.#lead!;
     const plan = this.#context.plans.of(this.#slot);
@@ -155,17 +175,21 @@ export class LedPath implements RoundPath {
     }).start();
   }
 
-  /** Whether what this node holds is known to be the newest. That it still leads shows when the round ends. */
+  /**
+   * Returns true if the local version is known to be the latest, provided that this node still leads. The end
+   * of the batch confirms that (invariant 6).
+   */
   #isNewest(rowKey: RowKey, own: Held): boolean {
     const lead = this.#lead!;
     const newest = lead.newestOf(rowKey);
     if (newest === undefined || !isSame(own, newest)) return false;
-    // A key that is linearizable only by override may have been written past the leader. One with a write still in the redo
-    // record is trusted: no replica holds that row yet, so a guard on it would fail.
+    // A key that is linearizable only by a per-request override may have been written without the leader. A
+    // key with a pending row is trusted anyway: no replica has applied that row yet, so a precondition on it
+    // would fail.
     return lead.pending.has(rowKey) || this.#strict.isAlwaysLed(rowKey);
   }
 
-  /** What this node holds of a key; undefined where its word does not count, or it cannot tell at once. */
+  /** Returns the local version of a key, or undefined if this node may not vote or cannot read the row. */
   #own(rowKey: RowKey): Held | undefined {
     const { replica } = this.#context;
     if (!mayVote(this.#context, this.#slot)) return undefined;
@@ -179,8 +203,9 @@ export class LedPath implements RoundPath {
   }
 
   /**
-   * Asks for all keys at once of which the programs saw the own copy: so a program that goes from key to key does not wait for each.
-   * `isNewest` false: they have to run again.
+   * Validates the read set (step 4) by reading all unvalidated keys from a quorum in parallel, so a
+   * transaction with dependent reads does not wait for each. If `isLatest` is false, the batch must run
+   * again.
    */
   #check(done: (isNewest: boolean) => void): void {
     const unchecked = this.#unchecked;
@@ -216,7 +241,7 @@ export class LedPath implements RoundPath {
       return;
     }
     this.#propose(lead, noRows, NO_GUARDS, (failure) => {
-      // The programs wrote nothing, whatever became of what was pending.
+      // The batch itself wrote nothing, whatever happened to the pending rows.
       if (!(failure instanceof CodedError)) done(failure);
       else done(new CodedError(failure.code, 'fail', failure.message));
     });
@@ -233,7 +258,7 @@ export class LedPath implements RoundPath {
     });
   }
 
-  /** Whether the record can ask for the keys that are unchecked, by its guards. */
+  /** True if the record can validate the read set through preconditions. */
   get #mayGuard(): boolean {
     const { plans, replica } = this.#context;
     const unchecked = this.#unchecked;
@@ -276,7 +301,7 @@ export class LedPath implements RoundPath {
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       for (const { rowKey } of states) context.collections.forget(rowKey);
-      // A part that cannot be read here is read by a quorum when the round begins anew.
+      // When the batch restarts, a part that is unreadable locally is read from a quorum.
       if (states.some(({ written }) => written?.collection?.isLost)) done('again');
       else all(new CodedError(error.code, 'fail', error.message));
       return;
@@ -294,13 +319,19 @@ export class LedPath implements RoundPath {
     });
   }
 
-  /** Only a record that is decided shows that what was read is the newest: who only looked fails with it. */
+  /**
+   * Fails every command that read a key: only a committed record proves that the reads were current
+   * (invariant 6).
+   */
   #failShown({ code, message }: CodedError): void {
     const outcome = { error: new CodedError(code, 'fail', message), progress: undefined };
     for (const state of this.#shown) state.outcome = outcome;
   }
 
-  /** `again`: the record was not sent, or came to nothing. */
+  /**
+   * Proposes the next record (steps 5 and 6). `again` means that `written` was not committed and never will
+   * be.
+   */
   #propose(lead: Lead, written: ReadonlyMap<RowKey, Row>, guards: readonly Guard[], done: ProposeDone): void {
     lead.goBy(this.#context.replica.flushes.ofSlot(this.#slot));
     const record = lead.next(written, this.#context.now());
@@ -323,7 +354,10 @@ export class LedPath implements RoundPath {
     });
   }
 
-  /** Whoever leads next might find a record that was withdrawn: it has come to nothing only when another is decided in its place. */
+  /**
+   * Commits an empty record in place of a withdrawn one. Until then, the next leader could recover and commit
+   * the withdrawn record.
+   */
   #replace(lead: Lead, record: RedoRecord, written: ReadonlyMap<RowKey, Row>, done: ProposeDone): void {
     this.#propose(lead, noRows, NO_GUARDS, (failure) => {
       if (failure === undefined) done('again');
@@ -333,7 +367,7 @@ export class LedPath implements RoundPath {
     });
   }
 
-  /** @param code why an owner did not take the record; undefined where too few are reached */
+  /** @param code why an acceptor refused the record; undefined if too few are reachable */
   #refused(code: ErrorCode | undefined): CodedError {
     if (code !== undefined) {
       return new CodedError(
@@ -354,17 +388,18 @@ export class LedPath implements RoundPath {
   }
 
   /**
-   * What became of a record that some owners may have taken: the next one that is decided tells, for it names those that it
-   * builds upon. Another leader may write that one; if none does, this node writes an empty one.
+   * Determines the outcome of a record in doubt from the ancestors of the next committed record. If no other
+   * leader has committed one, this node commits an empty record. See "Leader changes" in
+   * docs/internals/consensus.md.
    */
   #findOut(record: RedoRecord, written: ReadonlyMap<RowKey, Row>, done: ProposeDone): void {
     const conclude = (fate: Fate | undefined): void => {
       if (fate === 'decided') this.#spread(written, done);
-      // Undefined: too much was decided since.
+      // If undefined, the ancestors do not reach back far enough.
       else done(fate === 'void' ? 'again' : this.#unknown(undefined));
     };
     const led: LeadDone = (error, lead, fate) => {
-      // After a flush another leader may have built upon it without its rows.
+      // After a flush, another leader may have listed the record as an ancestor but dropped its rows.
       const isFlushed = this.#context.replica.flushes.isAbove(this.#slot, record.flushes);
       if (fate !== undefined) conclude(fate === 'decided' && isFlushed ? undefined : fate);
       else if (lead === undefined) done(this.#unknown(error));
@@ -379,7 +414,7 @@ export class LedPath implements RoundPath {
     this.#strict.lead(this.#slot, this.#deadline, led, record);
   }
 
-  /** Rows that are decided may be held by fewer than W owners, where another leader decided them. */
+  /** Writes committed rows to W replicas. Another leader may have committed them with a smaller quorum. */
   #spread(rows: ReadonlyMap<RowKey, Row>, done: ProposeDone): void {
     const plan = this.#context.plans.of(this.#slot);
     const policy = { r: this.#r, w: this.#w, strict: true };

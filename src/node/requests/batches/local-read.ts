@@ -1,6 +1,6 @@
 /**
- * A look at this node's own copy of a key, for who asks others later whether it is the newest. What is not durable yet is waited
- * for, and not longer than the request has time.
+ * Reads the local row of a key, for a caller that validates it against other replicas later. If the row is
+ * not durable yet, the read waits for it until the deadline.
  */
 
 import type { CodedError } from '../../../base/errors.ts';
@@ -12,7 +12,7 @@ import { deadlineError, type NodeContext } from '../../shared/context.ts';
 import { Flight } from '../../shared/in-flight-requests.ts';
 import type { ReadFlightDone } from '../quorum/quorum-read.ts';
 
-/** Its answer is an error with another code than `deadline-exceeded` if the copy is of no use. */
+/** Any error other than `deadline-exceeded` means that the local row is unusable. */
 export class OwnRead extends Flight implements ReadWaiter {
   readonly #context: NodeContext;
   #done: ReadFlightDone | undefined;

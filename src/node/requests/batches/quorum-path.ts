@@ -1,4 +1,7 @@
-/** How a round reads and writes keys that are not linearizable: each by a quorum of its own (`commit-path.ts`). */
+/**
+ * The commit path for keys that are not linearizable (`commit-path.ts`): each key is read and written with
+ * its own quorum. See "Update batches" in docs/internals/requests.md.
+ */
 
 import { CodedError } from '../../../base/errors.ts';
 import { contextOf } from '../../../causality/version-set.ts';
@@ -17,22 +20,23 @@ import { type GuardedDone, GuardedFlight } from './conditional-write.ts';
 import { OwnRead } from './local-read.ts';
 import type { KeyState, Outcome } from './transaction-view.ts';
 
-/** The row that a round made of a key. */
+/** A new row that the batch computed for a key. */
 interface Made {
   readonly row: Row;
-  /** Of a collection: see `WriteRequest.over`. */
+  /** Set for a collection. See `WriteRequest.over`. */
   readonly over: Stamp | undefined;
 }
 
 /**
- * Where a read asks two replicas, the round runs on the own copy, and what it made goes to another replica on the condition that
- * this knows nothing newer (`conditional-write.ts`): one round trip. Else, and where that one says no, a quorum is asked first.
+ * With R=2, the batch runs on the local rows, and a conditional write validates and replicates the result in
+ * one round trip (`conditional-write.ts`). With a larger or strict quorum, or after a conflict, the batch
+ * starts with a quorum read.
  */
 export class QuorumPath implements RoundPath {
   readonly #context: NodeContext;
   readonly #slot: number;
   readonly #deadline: number;
-  /** Keys of which only the own copy was looked at. */
+  /** Keys that were read only locally and may be stale. */
   #unchecked: KeyState[] = [];
   #asksFirst = false;
 
@@ -95,7 +99,7 @@ export class QuorumPath implements RoundPath {
     }).start();
   }
 
-  /** Fills in what this node holds of a key. False where that is not durable yet, or damaged. */
+  /** Loads the local row into `state`. Returns false if the row is corrupt or not durable yet. */
   #lookNow(state: KeyState): boolean {
     const { replica } = this.#context;
     const { rowKey } = state;
@@ -111,7 +115,7 @@ export class QuorumPath implements RoundPath {
     }
   }
 
-  /** Whether the own copy will do, or the word of one other replica beside it. */
+  /** Returns true if the local row is a read quorum by itself, or together with one other replica. */
   #mayLookHere({ r, strict }: Policy, plan: Plan): boolean {
     const context = this.#context;
     const needed = quorumOf(r, plan.replicas.length);
@@ -136,7 +140,7 @@ export class QuorumPath implements RoundPath {
       return;
     }
     const failed = (error: CodedError): void => {
-      // Nobody said that the own copies are the newest: who only looked at one fails too.
+      // Validation failed, so commands that only read these keys fail too (invariant 4).
       const unsure = { error: new CodedError(error.code, 'fail', error.message), progress: undefined };
       for (const state of this.#unchecked) state.outcome = unsure;
       endAll(states, { error, progress: undefined }, done);
@@ -159,9 +163,13 @@ export class QuorumPath implements RoundPath {
   }
 
   /**
-   * Whether another replica may have the rows first. Siblings are durable here before anybody else hears of them; a large collection
-   * is kept in mind, and could not be put back after a no; where too few can be reached nobody is to take anything; and where a copy
-   * counts once a disk has it, two disks one after the other would take longer than another message.
+   * Returns true if the conditional write may carry the rows, so that another replica stores them first. It
+   * may not if:
+   *
+   * - the key has siblings, which must be durable at their writer first;
+   * - the key is a large collection, whose cached copy could not be rolled back after a conflict;
+   * - no write quorum is reachable, in which case nothing may be stored;
+   * - acknowledgements wait for fsync, since two sequential fsyncs take longer than another round trip.
    */
   #mayGoFirst(states: readonly KeyState[]): boolean {
     const context = this.#context;
@@ -190,7 +198,7 @@ export class QuorumPath implements RoundPath {
       const stamp = nextStamp(this.#context, 'takes no writes', 'written');
       return { row: encodeRow(rowKey, body!, stamp), over: undefined };
     }
-    // It may have been a large one.
+    // It may have been a large collection before this change.
     this.#context.collections.forget(rowKey);
     const { rows, bases } = this.#rowsOfChange(state, collection, true);
     return { row: rows.get(rowKey)!, over: bases.get(rowKey) };
@@ -208,7 +216,10 @@ export class QuorumPath implements RoundPath {
     return context.siblings.composeChange(context, rowKey, change, stamp, this.#plan.replicas);
   }
 
-  /** @param made what is to be held of the keys, if anything */
+  /**
+   * Sends the conditional write, with a precondition for every key that is written or unvalidated.
+   * @param newRows the rows to store, if they are sent along
+   */
   #guard(states: readonly KeyState[], made: readonly Made[] | undefined, done: GuardedDone): void {
     const keys = states.map(({ rowKey, stamp = STAMP_NONE }, at) => ({
       rowKey,
@@ -227,7 +238,10 @@ export class QuorumPath implements RoundPath {
     }).start();
   }
 
-  /** Each key on its own, and yet in one frame. @param by who holds what was made already */
+  /**
+   * Writes each key with its own quorum, in one frame per peer.
+   * @param by the replica that has already stored `newRows`
+   */
   #write(
     states: readonly KeyState[],
     made: readonly Made[] | undefined,
@@ -257,7 +271,7 @@ export class QuorumPath implements RoundPath {
     });
   }
 
-  /** Brings to this node and the rest a row that one replica has taken. */
+  /** Writes a row that one replica has accepted to this node and the remaining replicas. */
   #writeTaken(state: KeyState, { row, over }: Made, by: NodeId, heard: Heard): void {
     const context = this.#context;
     const { rowKey, policy } = state;
@@ -274,7 +288,7 @@ export class QuorumPath implements RoundPath {
     ).start(true);
   }
 
-  /** Each row on its own, and here first. */
+  /** Writes the changed rows of a collection individually, each to this node first. */
   #writeCollection(state: KeyState, collection: Collection, heard: Heard): void {
     const context = this.#context;
     const { rowKey, policy } = state;

@@ -1,9 +1,9 @@
 /**
- * What the programs of a round see of the keys of their slot, and what they make of it.
+ * The state of a batch's keys, and each transaction's isolated view of it.
  *
- * A `KeyState` is what a quorum answered of a key, and over it what the programs of the round wrote so far. A program works on
- * a `ProgramView`, which keeps what it writes to itself until it ends: one that fails leaves nothing behind. Collections are
- * changed in place, so what a program that failed did to them is taken back.
+ * A `KeyState` holds the row that was read for a key, overlaid with the writes of the batch's earlier
+ * transactions. A transaction runs on a `TransactionView`, which buffers its writes until `commit`, so a
+ * failed transaction leaves nothing behind. Collections are changed in place, and rolled back on failure.
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
@@ -34,22 +34,22 @@ import { isTooFarAhead, type NodeContext } from '../../shared/context.ts';
 import { pairError } from '../size-limit.ts';
 import { isSiblingsPolicy, shownRow, versionsShown, withDefaultExpiry } from '../visible-value.ts';
 
-/** One program may write so much, bytes: what it writes travels in one frame. */
+/** The most bytes that one transaction may write, since its writes travel in one frame. */
 const writtenBytesMax = 16 * 1024 * 1024;
 
-/** What a program made of a key. */
+/** A transaction's write to a key. */
 interface Written {
-  /** Left out for a collection. */
+  /** Absent for a collection. */
   readonly body?: RowBody;
   readonly collection?: Collection;
   /** See `KeysView.versions`. */
   readonly context: Uint8Array;
 }
 
-/** A collection that a program asked for. */
+/** A collection that a transaction has opened. */
 interface Opened {
   readonly collection: Collection;
-  /** Changes that others had made before. */
+  /** The collection's change count when it was opened: the rollback point. */
   readonly changes: number;
 }
 
@@ -60,51 +60,53 @@ function isChanged({ collection, changes }: Opened): boolean {
   return collection.changes > changes;
 }
 
-/** A collection as the one value that who reads plain values sees. */
+/** Returns a collection as a row body without a value, for commands that need only its type and expiry. */
 function bodyOf({ kind, expireAt }: Collection): RowBody | undefined {
   return kind === 0 ? undefined : { kind, value: noBytes, expireAt };
 }
 
-/** A collection that is kept in mind keeps this, and nothing else of the round. */
+/**
+ * A separate function, so that a cached collection that retains the closure does not retain the whole batch.
+ */
 function marksOf(context: NodeContext): () => WriterMark {
   const { identity, links, now } = context;
   const wall = context.wall();
-  // The write of a node with a doubted clock is refused; its logical clock must not keep the wrong time.
+  // If peers doubt this node's clock, the write will be refused. The HLC must not absorb the wrong time.
   const time = links.isClockDoubted(now(), wall) ? 0 : wall + identity.offset.ms;
   return () => ({ ...identity.hlc.next(time), actor: identity.actor });
 }
 
-/** What became of the write of a key. */
+/** The result of writing a key. */
 export interface Outcome {
   readonly error: CodedError | undefined;
   readonly progress: WriteProgress | undefined;
 }
 
-/** A key in a round. */
+/** The state of one key within a batch. */
 export class KeyState {
   readonly key: ByteString;
   readonly rowKey: RowKey;
-  /** By whose quorums it is read and written. */
+  /** The policy whose quorums apply to the key. */
   readonly policy: Policy;
-  /** Why no quorum could tell. */
+  /** Why the read failed. */
   error: CodedError | undefined = undefined;
   row: Row | undefined = undefined;
   stamp: Stamp | undefined = undefined;
-  /** Nobody was asked for it: the programs only write it. */
+  /** True if the key was not read, because the batch only writes it. */
   isBlind = false;
-  /** A quorum was asked, and nothing was heard yet: nobody may look at it. */
+  /** True while the row is being read. Transactions must not access the key. */
   isAwaited = false;
-  /** The round waits for it: for a quorum, or for the parts of its collection. */
+  /** True while the batch waits for the row or for the parts of its collection. */
   isPending = false;
-  /** What the programs so far made of it. */
+  /** The result of the batch's writes so far. */
   written: Written | undefined = undefined;
-  /** A program deleted it and had found it absent. */
+  /** True if a transaction deleted the key and found it absent. */
   isDeletedUnseen = false;
-  /** How many owners did not answer when all were asked; undefined if only a quorum was. */
+  /** How many replicas did not answer a read of all replicas; undefined if only a quorum was read. */
   ownersUnheard: number | undefined = undefined;
-  /** Set when that was written, or could not be. */
+  /** Set when the write has succeeded or failed. */
   outcome: Outcome | undefined = undefined;
-  /** Rows of its slot that are written and not among those of this replica yet. */
+  /** The slot's pending rows: written, but not yet applied on this replica. */
   pending: Pending | undefined = undefined;
   #versions: RowVersions | undefined = undefined;
   #collection: Collection | undefined = undefined;
@@ -120,12 +122,12 @@ export class KeyState {
     return this.#versions;
   }
 
-  /** What the row holds, and what the programs so far made of it, as a collection. */
+  /** Returns the key as a collection, including the batch's changes so far. */
   collection({ collections, limits, replica }: NodeContext, wall: number): Collection {
     const read = (): Collection =>
       new Collection(this.versions, wall, replica.flushes.of(this.rowKey), limits.parts);
     this.#collection ??= read();
-    // It may have been read into memory since, or have expired.
+    // The collection may have been loaded into memory since, or may have expired.
     if (this.#collection.isClosed && this.#collection.changes === 0) {
       this.#catchUp(replica);
       this.#collection = collections.take(this, this.pending) ?? read();
@@ -134,15 +136,15 @@ export class KeyState {
   }
 
   /**
-   * Parts are seen as they are now, and so has the head to be: who deletes the collection deletes what the head knows of, and that is to be
-   * all that was seen.
+   * Refreshes the head row. Parts are read at their current version, so the head row must be current too: a
+   * delete removes what the head row covers, which must include everything that the transaction observed.
    */
   #catchUp(replica: Replica): void {
     let own: Row | undefined;
     try {
       own = newestOf(replica, this.rowKey, this.pending?.().get(this.rowKey));
     } catch (error) {
-      // A damaged row, which a quorum has answered.
+      // The local row is corrupt. Keep the one from the quorum read.
       if (!(error instanceof CodedError)) throw error;
     }
     if (own === undefined || this.row === undefined || compareRowStamps(own, this.row) === 0) return;
@@ -151,7 +153,7 @@ export class KeyState {
     this.#versions = undefined;
   }
 
-  /** Forgets what programs made of it: they run again. */
+  /** Discards the batch's writes before its transactions run again. */
   reset(): void {
     this.written = undefined;
     this.isDeletedUnseen = false;
@@ -159,7 +161,10 @@ export class KeyState {
     if (this.#collection?.isLost) this.#collection = undefined;
   }
 
-  /** Takes the answer of all owners. @returns whether the row differs from the one that the programs ran on */
+  /**
+   * Applies the result of reading all replicas. Returns true if the row differs from the one that the
+   * transactions ran on.
+   */
   heardFromOwners(row: Row | undefined, unheard: number): boolean {
     this.ownersUnheard = unheard;
     if (row === undefined || row === this.row) return false;
@@ -174,21 +179,21 @@ export class KeyState {
     this.written = { body: BODY_TOMBSTONE, context: noBytes };
   }
 
-  /** What a write of it has seen; undefined under `last-write-wins`. */
+  /** The causal context for a write of the key; undefined under `last-write-wins`. */
   get seen(): CausalContext | undefined {
     return isSiblingsPolicy(this.policy) ? contextOf(this.versions) : undefined;
   }
 }
 
-/** What views of one round share. */
+/** The state that all views of one batch share. */
 export interface RoundKeys {
   readonly slot: number;
   readonly wall: number;
   /** By row key. */
   readonly states: ReadonlyMap<RowKey, KeyState>;
-  /** Asks for a key that nobody named. Undefined: the answer takes its time. */
+  /** Reads an undeclared key. Returns undefined if the read does not complete synchronously. */
   readonly look: (key: ByteString, policy: Policy) => KeyState | undefined;
-  /** Finds out all that a large collection holds, for the programs when they run again. */
+  /** Starts loading all parts of a large collection, for the next run of the transactions. */
   readonly open: (state: KeyState) => void;
 }
 
@@ -196,16 +201,16 @@ export class ProgramView implements KeysView {
   readonly #context: NodeContext;
   readonly #keys: RoundKeys;
   readonly #policyOf: (key: ByteString) => Policy;
-  /** Each made when it is needed: most programs need one of the two. */
+  /** Both maps are created lazily: most transactions need only one. */
   #written: Map<KeyState, Written> | undefined = undefined;
   #opened: Map<KeyState, Opened> | undefined = undefined;
-  /** Keys that it deleted and had found absent. */
+  /** Keys that the transaction deleted and found absent. */
   deletedUnseen: KeyState[] | undefined = undefined;
-  /** Keys it looked at or wrote. */
+  /** Keys that the transaction read or wrote. */
   readonly touched: Set<KeyState> = new Set();
-  /** Bytes of the keys and values it wrote, those it wrote over included. */
+  /** Bytes of keys and values written, including those overwritten within the transaction. */
   bytesWritten = 0;
-  /** Known after `commit`. */
+  /** Valid after `commit`. */
   hasWritten = false;
 
   constructor(context: NodeContext, keys: RoundKeys, policyOf: (key: ByteString) => Policy) {
@@ -255,7 +260,7 @@ export class ProgramView implements KeysView {
     throw new KeyUnknown();
   }
 
-  /** Of a large one perhaps only what it is as a whole. */
+  /** Opens a collection. For a large one, only the head row may be loaded. */
   #collection(key: ByteString): Collection {
     const state = this.#state(key);
     const opened = this.#opened?.get(state);
@@ -269,7 +274,8 @@ export class ProgramView implements KeysView {
         : (written.collection ??
           new Collection(versionsOfBody(written.body!), this.wall, flushedUpTo, limits.parts));
     collection.mayPart = collections.mayPart(state.rowKey);
-    // Not assigned as it is made: V8 would put it in the old generation, and it would keep the whole round alive.
+    // Assigned through a local: V8 would allocate a directly assigned closure in the old generation, where it
+    // would retain the whole batch.
     const onLost = (): never => {
       this.#keys.open(state);
       throw new KeyUnknown();
@@ -277,7 +283,7 @@ export class ProgramView implements KeysView {
     collection.onLost = onLost;
     collection.mark = marksOf(this.#context);
     const policy = this.#policyOf(key);
-    // Where there is one replica, a stand-in may change it too.
+    // Even with a single replica, a fallback node may change the collection concurrently.
     collection.mayReaffirm = topology.members.length > 1 && !isSerial(policy, n);
     const { ttlMs = 0 } = policy;
     collection.expireAtNew = ttlMs === 0 ? 0 : this.wall + ttlMs;
@@ -306,7 +312,10 @@ export class ProgramView implements KeysView {
     return { versions: body === undefined ? [] : [{ ...body, time: this.wall }], context };
   }
 
-  /** The row as it is held, dead or not. Only for who looks before the others of its round write. */
+  /**
+   * Returns the stored row, even if it is deleted or expired. Only for transactions that run before any write
+   * of their batch.
+   */
   rowOf(key: ByteString): Row | undefined {
     return this.#state(key).row;
   }
@@ -328,7 +337,7 @@ export class ProgramView implements KeysView {
     const tooLarge = pairError(key, given, context.limits.pairBytesMax);
     if (tooLarge !== undefined) throw tooLarge;
     if (state.stamp !== undefined && isTooFarAhead(context, state.stamp)) {
-      // What is written now would be older than what is there, and never be seen.
+      // The new row would have a lower timestamp than the stored one, and would never be visible.
       const message = 'the newest row of this key is stamped by a clock too far ahead; nothing was written';
       throw new CodedError('clock-offset', 'fail', message);
     }
@@ -345,7 +354,10 @@ export class ProgramView implements KeysView {
     this.#written.set(state, { body, context: new Uint8Array(0) });
   }
 
-  /** What is told of a collection as if it were one value: that it goes, or when. False if there is none. */
+  /**
+   * Applies a whole-key write, a delete or a change of expiry, to a collection. Returns false if the write is
+   * not of that kind.
+   */
   #putCollection(key: ByteString, { kind, expireAt }: RowBody): boolean {
     if (kind !== KIND_TOMBSTONE && !isCollectionKind(kind)) return false;
     const current = this.#state(key).isBlind ? undefined : this.get(key);
@@ -356,7 +368,7 @@ export class ProgramView implements KeysView {
     return true;
   }
 
-  /** What was done to the collection is written over. */
+  /** Rolls back this transaction's changes to the key's collection, and releases it. */
   #close(state: KeyState): void {
     const opened = this.#opened?.get(state);
     if (opened === undefined) return;
@@ -365,7 +377,7 @@ export class ProgramView implements KeysView {
     this.#opened?.delete(state);
   }
 
-  /** The program ended well: the next ones see what it wrote. */
+  /** Makes the transaction's writes visible to the later transactions of the batch. */
   commit(): void {
     if (this.deletedUnseen !== undefined)
       for (const state of this.deletedUnseen) state.isDeletedUnseen = true;
@@ -374,7 +386,7 @@ export class ProgramView implements KeysView {
     if (this.#opened === undefined) return;
     for (const [state, opened] of this.#opened) {
       const { collection } = opened;
-      // From now on there is nobody to come again.
+      // The transaction has finished, so it can no longer be restarted.
       collection.onLost = undefined;
       if (!isChanged(opened)) continue;
       this.hasWritten = true;
@@ -383,7 +395,7 @@ export class ProgramView implements KeysView {
     }
   }
 
-  /** The program failed: nothing of it is left. */
+  /** Rolls back a failed transaction. */
   abandon(): void {
     for (const state of [...(this.#opened ?? noneOpened).keys()]) this.#close(state);
   }

@@ -1,10 +1,12 @@
 /**
- * Rows that the read quorum of a round may have missed.
+ * Finds rows that a batch's read quorum may have missed. See "Deleting a key that the quorum does not hold"
+ * in docs/internals/requests.md.
  *
- * A delete that finds no key writes nothing, so it is lost if the key is on a replica that was not asked. That can happen where R+W<=N,
- * where fallback nodes acknowledged the write, and where replicas evict rows independently. Writing a tombstone for every absent key
- * would fill storage and abort WATCH. Instead the round asks all owners. If some do not answer, storage that evicts gets a tombstone
- * all the same, and elsewhere the delete is deferred (`deferred-deletes.ts`).
+ * A delete that finds no key writes nothing, so it is lost if the key is on a replica that was not read. That
+ * can happen if R+W<=N, if fallback nodes acknowledged the write, or if replicas evict rows independently.
+ * Writing a tombstone for every absent key would fill storage and abort WATCH, so the batch reads all
+ * replicas instead. If some are silent, it writes a tombstone if storage evicts, and otherwise defers the
+ * delete (`deferred-deletes.ts`).
  */
 
 import { isSerial, quorumOf } from '../../../coordinator/policy.ts';
@@ -19,34 +21,41 @@ import { Flight } from '../../shared/in-flight-requests.ts';
 import { isSiblingsPolicy } from '../visible-value.ts';
 import type { KeyState } from './transaction-view.ts';
 
-/** A slow owner may delay a round by one part in so many of the time that the round has left. */
+/** A slow replica may delay a batch by its remaining time divided by this. */
 const patienceShare = 10;
 
-/** Whether an acknowledged write of the key may be stored only on nodes that its read did not ask. */
+/** Returns true if an acknowledged write of the key may be stored only on nodes outside the read quorum. */
 function mayBeUnseen({ n, replica, topology }: NodeContext, { policy }: KeyState): boolean {
   const unasked = n - quorumOf(policy.r, n);
   if (!policy.strict && topology.members.length > n) return true;
   return unasked >= (replica.evicts ? 1 : quorumOf(policy.w, n));
 }
 
-/** Whether the round must ask all owners for a key before it writes. Call after its programs have run. */
+/**
+ * Returns true if the batch must read the key from all replicas before it writes. Call this after its
+ * transactions have run.
+ */
 export function needsAllOwners(context: NodeContext, state: KeyState): boolean {
   const { evicts } = context.replica;
   if (state.ownersUnheard !== undefined || !(evicts || state.isDeletedUnseen)) return false;
   if (state.isBlind || state.error !== undefined || isSerial(state.policy, context.n)) return false;
-  // Eviction makes misses routine, so there every command asks: HDEL and EXPIRE must not be lost either.
+  // Eviction makes misses routine, so then every update reads all replicas: HDEL and EXPIRE must not be lost
+  // either.
   return !isRowLive(state.row, context.wall()) && mayBeUnseen(context, state);
 }
 
-/** Whether the delete of a key that no replica showed must leave a tombstone. */
+/** Returns true if deleting a key that no replica reported must still write a tombstone. */
 export function needsTombstone(context: NodeContext, state: KeyState): boolean {
   if (!state.isDeletedUnseen || state.written !== undefined || !context.replica.evicts) return false;
-  // The leader of a linearizable key asks no further replicas.
+  // The leader of a linearizable key reads no further replicas.
   if (isSerial(state.policy, context.n)) return mayBeUnseen(context, state);
   return (state.ownersUnheard ?? 0) > 0 && !isSiblingsPolicy(state.policy);
 }
 
-/** Whether the delete of a key that no replica showed must be deferred: so many nodes are silent that they may have acknowledged a write. */
+/**
+ * Returns true if deleting a key that no replica reported must be deferred, because the silent nodes could
+ * form a write quorum.
+ */
 export function needsDeferral(context: NodeContext, state: KeyState): boolean {
   const { n, topology, links, plans, self } = context;
   const { policy, ownersUnheard } = state;
@@ -57,7 +66,10 @@ export function needsDeferral(context: NodeContext, state: KeyState): boolean {
   return ownersUnheard + fallbacks >= quorumOf(policy.w, n);
 }
 
-/** Asks all other live owners for a row. It never fails: an owner that is slow or refuses counts as unheard. */
+/**
+ * Reads a row from all other live replicas. It never fails: a replica that is slow or refuses counts as
+ * silent.
+ */
 export class OwnersFlight extends Flight {
   readonly #context: NodeContext;
   readonly #state: KeyState;
@@ -67,8 +79,8 @@ export class OwnersFlight extends Flight {
   #unheard = 0;
 
   /**
-   * @param deadline that of the round, monotonic
-   * @param done is given the row of `state` merged with all answers, and the number of owners that did not answer
+   * @param deadline the batch's deadline, in monotonic milliseconds
+   * @param done receives the row of `state` merged with all replies, and the number of silent replicas
    */
   constructor(
     context: NodeContext,

@@ -1,14 +1,18 @@
 /**
- * Read-modify-write, a slot at a time.
+ * Batches read-modify-write operations per slot. See "Update batches" in docs/internals/requests.md.
  *
- * Programs (an INCR, a transaction) that work on keys of one slot queue at its coordinator, the first live replica in ring
- * order. A *round* takes all that wait: the programs run one after the other on what is held of their keys, and what they made of
- * them is written once, if that was the newest. Fifty clients that increment one key cost one round trip, not a hundred. What a
- * program writes goes out in one frame and is stored in one batch: each replica that takes part holds all of it or nothing.
+ * Transactions (an INCR, a MULTI/EXEC, a script) queue at their slot's coordinator, the first live replica in
+ * ring order. A batch takes all queued transactions, runs them in order, and commits their combined writes
+ * once, provided that the rows they read were current. Fifty clients that increment one key thus share one
+ * round trip. A transaction's writes travel in one frame and are stored in one write batch, so each replica
+ * holds all of them or none.
  *
- * What it is worth: on keys of linearizable policies programs are atomic whatever happens (`leader-path.ts`). On others they
- * are while all nodes agree who the coordinator is: during a partition, or while a coordinator is being replaced, two nodes may do it at
- * once, and the later stamp wins: an increment can then be lost (docs/concepts/guarantees.md).
+ * A slot runs one batch at a time per commit path, which gives invariant 4 of docs/internals/consensus.md.
+ *
+ * On linearizable keys, transactions are atomic under any fault (`leader-path.ts`). On other keys they are
+ * atomic only while all nodes agree on the coordinator. During a network partition or failover, two nodes may
+ * update a key concurrently and the later timestamp wins, so an increment can be lost
+ * (docs/concepts/guarantees.md).
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
@@ -30,52 +34,55 @@ import { QuorumPath } from './quorum-path.ts';
 import { KeyState, type Outcome, ProgramView } from './transaction-view.ts';
 import { needsAllOwners, needsDeferral, needsTombstone, OwnersFlight } from './unseen-rows.ts';
 
-/** A program that waits for its round. */
+/** A transaction that waits for its batch. */
 export interface QueuedProgram {
-  /** The keys that it surely touches. */
+  /** The declared keys. The transaction may access others. */
   readonly keys: readonly ByteString[];
-  /** The policy by which it reads and writes a key. */
+  /** Returns the policy under which the transaction reads and writes a key. */
   readonly policyOf: (key: ByteString) => Policy;
-  /** What it throws as a `CodedError` is its answer, and nothing of it is written. */
+  /**
+   * Executes the transaction. If it throws a `CodedError`, that is its reply and none of its writes take
+   * effect.
+   */
   run(view: ProgramView): UpdateReply;
   readonly deadline: number;
   readonly done: UpdateDone;
-  /** It writes nothing; or it does not look at what it writes over. */
+  /** `isReadOnly`: it writes nothing. `isBlind`: it does not read the keys that it writes. */
   readonly isLook?: boolean;
   readonly isBlind?: boolean;
 }
 
 interface SlotQueue {
   readonly slot: number;
-  /** Its keys are of linearizable policies: the others of the slot have a queue of their own. */
+  /** True for the queue of the slot's linearizable keys. Its other keys have a separate queue. */
   readonly isLed: boolean;
   waiting: QueuedProgram[];
-  /** A round is under way, or about to begin. */
+  /** True if a batch is running or scheduled. */
   isBusy: boolean;
   round: Round | undefined;
 }
 
-/** Programs that wait for one slot beyond this are refused. */
+/** The most transactions that may queue for one slot. Further ones are rejected. */
 const queueMax = 10_000;
 
-/** When programs wrote so much, bytes, those behind them wait for the next round. */
+/** Once a batch has written this many bytes, its remaining transactions wait for the next batch. */
 const roundBytesMax = 4 * 1024 * 1024;
-/** The same when they took so long, milliseconds: scripts may. */
+/** Likewise once it has run for this many milliseconds, as scripts may. */
 const roundMsMax = 20;
 
 export class Rounds {
   readonly #context: NodeContext;
   readonly #strict: StrictSlots;
   readonly #wake: () => void;
-  /** By slot; those that are led above `SLOT_COUNT`. */
+  /** Keyed by slot, plus `SLOT_COUNT` for queues that use consensus. */
   #queues: Map<number, SlotQueue> = new Map();
-  /** Those whose next round begins at the end of this turn. */
+  /** Queues whose next batch starts at the end of this event-loop iteration. */
   #ready: SlotQueue[] = [];
-  /** Programs that are not answered yet, those of rounds under way included. */
+  /** The number of unanswered transactions, including those in running batches. */
   waiting = 0;
   readonly deferred: DeferredDeletes;
 
-  /** @param wake asks for the end of the turn */
+  /** @param wake schedules a callback at the end of the event-loop iteration */
   constructor(context: NodeContext, strict: StrictSlots, wake: () => void) {
     this.#context = context;
     this.#strict = strict;
@@ -97,7 +104,7 @@ export class Rounds {
       return;
     }
     this.waiting++;
-    // Who only looks goes first: what the others of the round write is not there yet.
+    // Read-only transactions go first, so that they do not see or depend on the batch's uncommitted writes.
     if (queue.waiting.length === 0) queue.waiting = [program];
     else if (program.isLook) queue.waiting.unshift(program);
     else queue.waiting.push(program);
@@ -111,15 +118,15 @@ export class Rounds {
   }
 
   /**
-   * Begins the rounds of this turn: all that came in it share them, and those that come later wait, since they may have
-   * begun after a write that the answers do not show.
+   * Starts the scheduled batches. Transactions that arrive later must wait for the next batch, since they may
+   * have begun after a write that this batch's reads do not reflect.
    */
   turnEnded(): void {
-    // A round that is over at once makes its queue ready again.
+    // A batch that completes synchronously may schedule its queue again.
     for (let queue = this.#ready.pop(); queue !== undefined; queue = this.#ready.pop()) this.#begin(queue);
   }
 
-  /** Who takes part in a round that takes its time, or waits behind it, is answered when its own time is up. */
+  /** Times out each transaction at its own deadline, whether it is queued or in a running batch. */
   tick(now: number): void {
     this.deferred.tick();
     this.#queues = youngCopy(this.#queues);
@@ -168,7 +175,9 @@ export class Rounds {
     queue.round.start();
   }
 
-  /** Takes from the queue what may share a round, in order: a key is asked for and written by one quorum. */
+  /**
+   * Dequeues the longest prefix that can share a batch: its transactions must agree on each key's quorums.
+   */
   #take(queue: SlotQueue): QueuedProgram[] {
     const { waiting } = queue;
     const now = this.#context.now();
@@ -194,13 +203,16 @@ export class Rounds {
       else break;
     }
     queue.waiting = at === waiting.length ? [] : waiting.slice(at);
-    // Last, as whoever is answered may ask for more at once.
+    // Do this last, because a reply callback may enqueue another transaction.
     for (const program of late) this.#expire(program);
     return taken;
   }
 }
 
-/** Whether one read and one write of a key do for both. What is shown and when it expires is up to each program. */
+/**
+ * Returns true if one read and one write of a key satisfy both policies. Each transaction applies its own
+ * visibility and expiry rules.
+ */
 function isSameQuorum(a: Policy, b: Policy): boolean {
   return a === b || (a.r === b.r && a.w === b.w && a.strict === b.strict && a.conflicts === b.conflicts);
 }
@@ -210,11 +222,11 @@ type UpdateAnswer = (
   error: CodedError | undefined,
   reply: UpdateReply,
   progress?: WriteProgress,
-  /** Of a program that succeeded: see `ProgramView.deletedUnseen`. */
+  /** Set if the transaction succeeded. See `TransactionView.deletedUnseen`. */
   deletedUnseen?: readonly KeyState[],
 ) => void;
 
-/** A program that ran, and waits for the keys it touched to be written. */
+/** A transaction that has run, and waits for the keys it touched to be committed. */
 interface Ran {
   readonly program: QueuedProgram;
   readonly reply: UpdateReply;
@@ -229,20 +241,23 @@ class Round {
   readonly #answer: UpdateAnswer;
   readonly #ended: (unserved: readonly QueuedProgram[]) => void;
   #states: Map<RowKey, KeyState> = new Map();
-  /** How many keys are `isPending`. */
+  /** The number of keys that are `isPending`. */
   #pending = 0;
-  /** Those of the slot that were known when it began. */
+  /** The slot's flush marks when the batch began. */
   #flushes: readonly FlushMark[] = NO_FLUSHES;
-  /** Answers that come now are not the last ones: more is being asked, or programs run. */
+  /**
+   * True while reads are being issued or transactions are running. A read that completes synchronously must
+   * not advance the batch then.
+   */
   #isHeld = false;
-  /** Others may hold what the programs wrote. */
+  /** True once other nodes may hold the batch's writes. */
   #isWriting = false;
-  /** Programs that were answered before the end of the round: their time was up. */
+  /** Transactions that timed out, and were answered before the batch ended. */
   #expired: Set<QueuedProgram> | undefined = undefined;
-  /** Programs that others wrote too much before. */
+  /** Transactions left for the next batch, because this one reached its size or time limit. */
   #unserved: readonly QueuedProgram[] = [];
 
-  /** @param ended is told of the programs that wait for another round */
+  /** @param ended receives the transactions that are left for the next batch */
   constructor(
     context: NodeContext,
     path: RoundPath,
@@ -270,7 +285,10 @@ class Round {
     });
   }
 
-  /** Answers those whose time is up. What they wrote may be there, once it was sent. */
+  /**
+   * Times out transactions that are past their deadline. Once the writes have been sent, the outcome is
+   * unknown.
+   */
   expire(now: number): void {
     for (const program of this.#programs) {
       if (program.deadline > now || this.#expired?.has(program)) continue;
@@ -296,7 +314,7 @@ class Round {
     return expired === undefined ? programs : programs.filter((program) => !expired.has(program));
   }
 
-  /** Nothing was written, and what was read may be old: once more from the beginning. */
+  /** Restarts the batch. Nothing was written, and its reads may be stale. */
   #again(): void {
     this.#isWriting = false;
     this.#unserved = [];
@@ -307,7 +325,7 @@ class Round {
     else this.start();
   }
 
-  /** Asks for all keys that the programs name, in one round trip; not for those that all of them only write. */
+  /** Reads all declared keys in parallel, except those that are only written blindly. */
   #askAll(): void {
     for (const { keys, isBlind = false, policyOf } of this.#programs) {
       for (const key of keys) {
@@ -324,7 +342,7 @@ class Round {
     this.#goOn();
   }
 
-  /** A key that is new to the round is blind until it is asked for. */
+  /** Returns the state of a key, creating it if necessary. A new key is blind until it is read. */
   #stateOf(key: ByteString, policy: Policy): KeyState {
     const rowKey = rowKeyOf(key);
     let state = this.#states.get(rowKey);
@@ -356,7 +374,7 @@ class Round {
     if (!this.#isHeld) this.#goOn();
   }
 
-  /** For a program that needs all that a large collection holds: it runs again when that is known. */
+  /** Loads all parts of a large collection. The transactions run again afterwards. */
   #open(state: KeyState): void {
     if (state.isPending) return;
     this.#await(state);
@@ -365,12 +383,15 @@ class Round {
 
   #goOn(): void {
     if (this.#pending > 0) return;
-    // Some keys were read before it, and some may have been after.
+    // A flush arrived: some keys were read before it, and others possibly after.
     if (this.#context.replica.flushes.isAbove(this.#slot, this.#flushes)) this.#again();
     else this.#run();
   }
 
-  /** For a program that runs: where the answer comes at once it goes on, and need not run again. */
+  /**
+   * Reads an undeclared key for a running transaction. If the read completes synchronously, the transaction
+   * continues without a rerun.
+   */
   #look(key: ByteString, policy: Policy): KeyState | undefined {
     const state = this.#stateOf(key, policy);
     if (state.isBlind) {
@@ -419,7 +440,10 @@ class Round {
     this.#askOwners(ran, failed);
   }
 
-  /** Asks all owners for absent keys that a quorum may have missed. The programs run again if one is found. */
+  /**
+   * Reads absent keys from all replicas if a quorum may have missed them. The transactions run again if one
+   * is found.
+   */
   #askOwners(ran: readonly Ran[], failed: readonly Failed[]): void {
     const context = this.#context;
     let states: KeyState[] | undefined;
@@ -444,7 +468,7 @@ class Round {
           this.#ended([]);
           return;
         }
-        // A program whose time ran out meanwhile was told that nothing was written.
+        // A transaction that timed out meanwhile was answered "nothing was written", so rerun without it.
         const isStale =
           this.#expired !== undefined || context.replica.flushes.isAbove(this.#slot, this.#flushes);
         if (isFound || isStale) this.#goOn();
@@ -453,7 +477,7 @@ class Round {
     }
   }
 
-  /** Writes what the programs made of the keys, if anything, and answers them. */
+  /** Commits the batch's writes, or validates its reads if there are none, and replies. */
   #write(ran: readonly Ran[], failed: readonly Failed[]): void {
     const written: KeyState[] = [];
     for (const state of this.#states.values()) {
@@ -483,7 +507,7 @@ class Round {
       const own: Outcome[] = [];
       for (const { outcome } of touched) if (outcome !== undefined) own.push(outcome);
       const { error, progress } = outcomeOfAll(own, hasWritten);
-      // A reply that saw an earlier write of this round stands or falls with it.
+      // A transaction that read an earlier write of this batch shares that write's outcome.
       if (error !== undefined) this.#answerOne(program, error, null);
       else this.#answerOne(program, undefined, reply, hasWritten ? progress : undefined, view.deletedUnseen);
     }
@@ -491,7 +515,7 @@ class Round {
   }
 }
 
-/** A program that threw, and wrote nothing. */
+/** A transaction that threw, and wrote nothing. */
 interface Failed {
   readonly program: QueuedProgram;
   readonly error: CodedError;
