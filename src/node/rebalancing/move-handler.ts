@@ -1,7 +1,7 @@
 /**
- * The move handler: says when this node has done its part of the change under way, and how far it is; and sees that
- * nothing is left here of what belongs to others (`orphaned-rows.ts`). What this node gains is brought here by the
- * rebuild (`src/node/recovery/rebuild.ts`).
+ * The rebalancing handler. It reports this node's progress in a topology change, decides when the node has
+ * settled the epoch, and drives the removal of orphaned rows (`orphaned-rows.ts`). The rebuild
+ * (`src/node/recovery/rebuild.ts`) copies the partitions that this node gains.
  */
 
 import { CodedError } from '../../base/errors.ts';
@@ -15,15 +15,15 @@ import type { NodeContext } from '../shared/context.ts';
 import { knowsEpoch } from '../shared/known-epoch.ts';
 import { OrphanedRows, type OrphanNeighbours } from './orphaned-rows.ts';
 
-/** The rate is told over about so long, milliseconds. */
+/** Sampling interval for the transfer rate, in milliseconds. */
 const rateEveryMs = 1000;
 
-/** What the handler needs of its neighbours. */
+/** The handler's dependencies. */
 export interface MoveNeighbours {
   readonly rebuild: Rebuild;
   /** Anti-entropy. */
   readonly repair: OrphanNeighbours & { readonly open: boolean };
-  /** Notes which partitions hold rows of others. */
+  /** Tracks the partitions that may hold orphaned rows. */
   readonly orphans: OrphanMarks;
 }
 
@@ -32,7 +32,7 @@ export class MoveHandler implements FamilyHandler {
   readonly #context: NodeContext;
   readonly #neighbours: MoveNeighbours;
   readonly #orphans: OrphanedRows;
-  /** What had moved here when the epoch came into force. */
+  /** The transfer counters when the current epoch was installed. */
   #rowsBefore = 0;
   #bytesBefore = 0;
   #rate = 0;
@@ -52,13 +52,13 @@ export class MoveHandler implements FamilyHandler {
     this.#orphans.topologyChanged();
   }
 
-  /** Whether this node has done, durably, all that the epoch in force asks of it. */
+  /** True if this node has durably completed its part of the current epoch. */
   get isSettled(): boolean {
     const { topology, self, hints, links, identity } = this.#context;
     if (!topology.has(self) || topology.phase === 'steady') return true;
     if (topology.phase === 'copy') return this.#neighbours.rebuild.moves.size === 0;
-    // Before a newcomer acknowledges anything everybody has told it that it is new: else whoever is started again might
-    // tell it later what it remembers of this very run, and the disk be taken for lost.
+    // A joining node must finish its disk check before it acknowledges anything. Otherwise a member that
+    // restarts could answer later with a record of this very run, which would look like a disk loss.
     if (topology.phase === 'enrol')
       return topology.newcomers.every(({ id }) => (id === self ? identity.isAllTold : links.isLive(id)));
     return topology.read.has(self) || hints.isEmpty;
@@ -105,7 +105,7 @@ export class MoveHandler implements FamilyHandler {
     };
   }
 
-  /** Members that cannot be reached and without whom the change does not go on here. */
+  /** Returns the unreachable members that block the change on this node. */
   #waitsFor(): NodeId[] {
     const { topology, links, self } = this.#context;
     if (topology.phase === 'steady' || !topology.has(self)) return [];

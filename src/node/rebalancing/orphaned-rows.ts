@@ -1,19 +1,18 @@
 /**
- * Orphaned rows: they lie here although neither table in force says so, left over when owners changed, or brought by a
- * late message.
+ * Removes orphaned rows: rows of partitions that this node replicates in neither table of the current epoch,
+ * left behind by a topology change or a late message.
  *
- * Before the rows of a partition are dropped, each of its owners is shown all of them and takes what it lacks; only
- * when all have said that they hold them, or something later, are they dropped, some at a time. If a row is written
- * there meanwhile, all owners are asked again.
+ * The rows are first offered to every replica, which stores those it lacks. They are deleted only when all
+ * replicas have confirmed that they hold them or newer versions. A row that arrives meanwhile restarts the
+ * procedure. It runs only in a `steady` epoch that all members know, since until then the old replicas still
+ * count for writes.
  *
- * 1. look: is there a row at all? Partitions not held here are marked at the start, when owners changed, when
- *    storage may show other rows than before, and when a row of theirs is stored (`orphan-marks.ts`).
- * 2. prove: `RepairHandler.give` to every owner, one after the other, patiently. It needs phase `steady`, and all
- *    members to know that epoch: until then the old owners still count for writes.
- * 3. forget the partition's tombstone horizon, durably. From now on rows are missing here that nobody deleted: a
- *    comparison must not take that for "deleted and collected" (`docs/internals/tombstones.md`).
- * 4. drop the rows, without tombstones, in pages, as the urgent budget of time allows; each row only if it is still
- *    as it was read.
+ * 1. Probe the partition for any row. Foreign partitions are marked at startup, on a topology change, when
+ *    storage reopens, and when one of their rows is stored (`orphan-marks.ts`).
+ * 2. Offer the rows to each replica in turn with `RepairHandler.pushTo`, at background priority.
+ * 3. Durably forget the partition's tombstone horizon. Otherwise anti-entropy would infer that the missing
+ *    rows were deleted and collected (`docs/internals/tombstones.md`).
+ * 4. Delete the rows that have not changed, without tombstones, in pages charged to the urgent time budget.
  */
 
 import type { CodedError } from '../../base/errors.ts';
@@ -26,26 +25,30 @@ import type { OrphanMarks } from '../repair/orphan-marks.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { doAllKnowEpoch } from '../shared/known-epoch.ts';
 
-/** Partitions looked after at a time, and rows dropped in one batch: clients are served between two of them. */
+/**
+ * Partitions cleaned up concurrently, and rows deleted per write batch. Clients are served between batches.
+ */
 const underwayMax = 4;
 const pageEntries = 64;
-/** What it costs to drop a row beside the time we see: the engine's own threads. Milliseconds. */
+/** Estimated cost of deleting a row in the engine's background threads, in milliseconds. */
 const dropCostMs = 0.03;
-/** What could not be done is tried again after so long, milliseconds. */
+/** Delay before a failed cleanup is retried, in milliseconds. */
 const retryMs = 500;
 
-/** What orphaned rows need of their neighbours. */
+/** The cleanup's interface to anti-entropy. */
 export interface OrphanNeighbours {
-  /** See `RepairHandler.give`. */
+  /** See `RepairHandler.pushTo`. */
   give(partition: number, owner: NodeId, done: (error: CodedError | undefined) => void): void;
 }
 
-/** A partition being looked after; undefined in the book means that it was given up meanwhile. */
+/** The cleanup of one partition. It has been cancelled if it is no longer in `#inProgress`. */
 interface Work {
   readonly partition: number;
-  /** What had arrived when it was begun: what was proved is proved of that. */
+  /**
+   * The partition's arrival count when the cleanup began. Confirmations are valid only while it is unchanged.
+   */
   readonly arrivals: number;
-  /** Owners that were not shown everything yet. */
+  /** Replicas that have not confirmed yet. */
   readonly owners: NodeId[];
 }
 
@@ -58,9 +61,9 @@ export class OrphanedRows {
   readonly #retryAt: Map<number, number> = new Map();
   /** Partitions in which rows were found. */
   readonly #found: Set<number> = new Set();
-  /** Partitions that were not held at the start, and were not looked at yet: mostly they are empty. */
+  /** Partitions that were foreign at startup and have not been probed yet. Most are empty. */
   readonly #unseen: Set<number> = new Set();
-  /** Partitions cleaned up and rows dropped since start. */
+  /** Partitions cleaned up and rows deleted since startup. */
   cleaned = 0;
   rowsDropped = 0;
 
@@ -73,7 +76,9 @@ export class OrphanedRows {
     for (const partition of marks.marked) this.#unseen.add(partition);
   }
 
-  /** Partitions that hold rows of others, or may since owners changed; those of the start only once rows were found. */
+  /**
+   * Number of partitions that may hold orphaned rows. Those marked at startup count only once rows are found.
+   */
   get count(): number {
     let count = 0;
     for (const partition of this.#marks.marked) if (!this.#unseen.has(partition)) count++;
@@ -84,7 +89,7 @@ export class OrphanedRows {
     return this.#underway.size === 0;
   }
 
-  /** Owners changed: what is under way is given up, what was proved was proved to others. */
+  /** Cancels all cleanups, since their confirmations came from the previous replica sets. */
   topologyChanged(): void {
     this.#underway.clear();
     this.#retryAt.clear();
@@ -100,7 +105,7 @@ export class OrphanedRows {
     }
   }
 
-  /** Goes on. Call every few milliseconds. */
+  /** Starts cleanups. Call it every few milliseconds. */
   tick(now: number): void {
     if (this.#marks.marked.size === 0 || !this.#mayWork()) return;
     for (const partition of this.#marks.marked) {
@@ -121,7 +126,7 @@ export class OrphanedRows {
     const owners = topology.read.preferenceListOfPartition(partition);
     const work: Work = { partition, arrivals: this.#marks.arrivals(partition), owners: [...owners] };
     this.#underway.set(partition, work);
-    // What is still in a write batch is in no storage.
+    // Wait for pending write batches, whose rows a range read would miss.
     replica.notes.whenBatchesWritten({
       stored: () =>
         this.#read(work, slotStart(replica.horizons.slotsOf(partition).slotFirst), 1, (entries) => {
@@ -135,7 +140,7 @@ export class OrphanedRows {
     });
   }
 
-  /** Whether a step may go on: nothing arrived, and nobody gave it up. */
+  /** Returns true if the cleanup may continue: it was not cancelled, and no row has arrived. */
   #goesOn(work: Work): boolean {
     if (this.#underway.get(work.partition) !== work) return false;
     if (this.#marks.arrivals(work.partition) === work.arrivals) return true;
@@ -203,7 +208,7 @@ export class OrphanedRows {
     this.#read(work, from, pageEntries, (entries) => {
       const last = entries.at(-1);
       if (last === undefined) {
-        // Whatever was passed over is met from the start.
+        // Start over, to find any rows that were skipped.
         this.#later(work, 0);
         return;
       }
@@ -215,7 +220,7 @@ export class OrphanedRows {
     });
   }
 
-  /** Deletes rows that are still as they were read; `done` when that is durable. */
+  /** Deletes the rows that have not changed since they were read. Calls `done` when that is durable. */
   #dropPage(entries: readonly StorageEntry[], done: (error: CodedError | undefined) => void): void {
     const { replica, now } = this.#context;
     const began = now();

@@ -1,18 +1,18 @@
 /**
- * Finds out whether this node's disk is the one it had.
+ * The disk check: detects at startup whether this node's disk has lost data.
  *
- * A disk that was lost, that came back from an older copy, or that lost its last writes looks healthy and
- * is not: the node would reuse dots, bring deleted rows back, and say "no such row" of what it acknowledged.
- * So it compares what its disk says with what the other members remember of it.
+ * A disk that was replaced, restored from an old image or truncated looks healthy. Its node would reuse dots,
+ * resurrect deleted rows, and deny writes that it had acknowledged. So the node compares its disk with the
+ * peer records that other members keep of it (`peer-records.ts`).
  *
- * At each start the node asks (ASK) and every member tells what it remembers of it (TELL, `peer-records.ts`).
- * Until all live members told, or a bounded time has passed, the node issues no stamps and answers no reads.
- * If a member remembers more than the disk does, the node takes a new actor, durably, raises its
- * *generation*, and is ready for no partition until it was rebuilt (`rebuild.ts`). Once it is sure of itself
- * it tells the others now and then how far its disk has come (MARK): that is what they remember.
+ * At each start it sends DISK_RECORD_ASK, and each member replies with its record (DISK_RECORD_TELL). The
+ * node issues no timestamps and serves no reads until all live members have answered or a timeout expires. If
+ * a record is ahead of the disk, the node durably takes a new actor, raises its *generation*, and marks all
+ * partitions not ready until they are rebuilt (`rebuild.ts`). After the check, it periodically reports its
+ * durable progress (DISK_RECORD_MARK), which advances the peer records.
  *
- * A disk without an identity is *new*: allowed to answer as soon as nobody live contradicts, but not in a
- * linearizable read before every other replica said that it never met this node.
+ * A disk without an identity is *new*. It serves ordinary reads if no live member contradicts it, and
+ * linearizable reads once every other replica has answered that it never met this node.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -45,48 +45,53 @@ import { isOtherDisk, lossOf, lossOfAll } from './expected-records.ts';
 import { type PeerAnswer, PeerAnswers } from './peer-answers.ts';
 import type { Rebuild } from './rebuild.ts';
 
-/** How long a start waits for the other members' word, milliseconds; three times that for one that is live. */
+/**
+ * How long startup waits for an unreachable member's answer, in milliseconds. A connected member gets three
+ * times as long.
+ */
 export const DISK_RECORD_WAIT_MS = 1000;
 
 const tickMs = 50;
 const askEveryMs = 200;
-/** A mark that changed is told this often, milliseconds, to a few members at a time. */
+/** Interval between progress reports, in milliseconds. Each goes to a few members. */
 const markEveryMs = 100;
 
-/** What this node knows of its own disk, for status and metrics. */
+/** The state of the disk check and the rebuild, for status and metrics. */
 export interface DiskLossFigures {
-  /** `sure`; `asking`: the others are not heard yet; `new`, `lost`: partitions have to become ready first. */
+  /**
+   * `sure`: the disk is trusted; `asking`: the check is in progress; `new`, `lost`: some partitions are not
+   * ready.
+   */
   readonly state: 'sure' | 'asking' | 'new' | 'lost';
-  /** How often this node lost its disk. */
+  /** Number of disk losses. */
   readonly generation: number;
-  /** Members that did not tell this run what they remember: one of them may know of a loss. */
+  /** Members that have not answered in this run. Any of them may still reveal a loss. */
   readonly unheard: number;
-  /** Partitions this node is a replica of and answers no reads of, and only those that are not linearizable. */
+  /** Replicated partitions that serve no reads, and those that serve only ordinary reads. */
   readonly partitionsNone: number;
   readonly partitionsLoose: number;
-  /** Of the partitions of this node, those that are whole. */
+  /** Replicated partitions that are ready for all reads. */
   readonly partitionsFull: number;
-  /** Rows taken over by the rebuild so far. */
+  /** Rows received by the rebuild so far. */
   readonly rows: number;
-  /** Wall time since when, milliseconds; 0 while the state is `sure`. */
+  /** Wall time at which this state began, in milliseconds; 0 while the state is `sure`. */
   readonly sinceWall: number;
-  /** What happened, in words; empty while nothing did. */
+  /** Description of the loss; empty if there was none. */
   readonly reason: string;
 }
 
-/** Where the disk stood when it was opened, as a member might remember it. */
+/** Returns the disk's state at startup, in the form of a peer record. */
 function openedRecord({ opened }: Identity): DiskRecord {
   const { generation, actor, reserved, mark } = opened;
   return { generation, actor, reserved, time: mark.time, logical: mark.logical };
 }
 
 /**
- * How far a start has come.
- *
- * - `asking`: the others are asked; no stamps are issued, and no reads answered.
- * - `alone`: nobody was heard in time, and the node goes on with what its disk says.
- * - `meeting`: somebody came after that; linearizable reads wait for a moment until the first one told.
- * - `heard`: somebody told, or the moment is over.
+ * The phases of the disk check.
+ * - `asking`: waiting for answers. The node issues no timestamps and serves no reads.
+ * - `alone`: no member answered in time, so the node trusts its disk.
+ * - `reconnected`: a member connected after that. Linearizable reads wait briefly for the first answer.
+ * - `answered`: a member has answered, or that wait is over.
  */
 type Phase = 'asking' | 'alone' | 'meeting' | 'heard';
 
@@ -98,12 +103,15 @@ export class DiskLossDetector implements FamilyHandler {
   readonly #rebuild: Rebuild;
   readonly #answers: PeerAnswers;
   readonly #loss: DiskLoss;
-  /** The disk itself showed when it was opened that rows are missing: as far as that goes its last writes, if anything. */
+  /** Storage itself reported a loss when it was opened. Such a loss covers at most the last writes. */
   #hasShownLoss = false;
-  /** Called when more than the last writes is missing, before the batch is handed over that makes the loss durable. */
+  /**
+   * Called if more than the last writes is missing, before the write batch that records the loss is
+   * committed.
+   */
   onAllLost: (() => void) | undefined = undefined;
   #phase: Phase = 'asking';
-  /** Monotonic time until which the phase `meeting` lasts. */
+  /** Monotonic time at which the `reconnected` phase ends. */
   #meetingUntil = 0;
   #done: ((error?: CodedError) => void) | undefined = undefined;
   #startedAt = 0;
@@ -122,7 +130,10 @@ export class DiskLossDetector implements FamilyHandler {
     });
   }
 
-  /** Reads what the disk says of itself; `done` when stamps may be issued and reads answered. */
+  /**
+   * Loads the disk's state and starts the check. Calls `done` when the node may issue timestamps and serve
+   * reads.
+   */
   start(done: (error?: CodedError) => void): void {
     const { identity, readiness, peerRecords, replica } = this.#context;
     this.#done = done;
@@ -142,7 +153,7 @@ export class DiskLossDetector implements FamilyHandler {
     identity.start(replica, (error) => this.#reserved(error));
   }
 
-  /** What the disk itself says of missing rows, in words. */
+  /** Returns a description of any local evidence of lost rows. */
   #lossShown(): string | undefined {
     const { identity, readiness, replica } = this.#context;
     const isExpectedIntact = this.#answers.load(this.#storage, openedRecord(identity));
@@ -153,19 +164,22 @@ export class DiskLossDetector implements FamilyHandler {
     return isIntact ? undefined : 'a note that this node keeps about itself fails its checksum';
   }
 
-  /** Storage opened its files anew while it ran, perhaps without all that was in them. */
+  /** Handles storage reopening its files at run time, which may have lost data. */
   storageReopened(): void {
     const { loss } = this.#storage;
     if (loss !== undefined && loss !== this.#loss.reason) this.#lose(loss);
   }
 
-  /** Rows are missing on this disk. */
+  /** Declares a loss. */
   #lose(reason: string): void {
     this.#loss.begin(reason);
     this.#expectNothing();
   }
 
-  /** Whoever was not heard yet can only remember what was before the loss. */
+  /**
+   * Resets the expected records, since members that have not answered can only remember the state before the
+   * loss.
+   */
   #expectNothing(): void {
     const { identity, replica } = this.#context;
     const { generation, actor } = identity;
@@ -173,7 +187,7 @@ export class DiskLossDetector implements FamilyHandler {
     this.#answers.store(replica);
   }
 
-  /** Nobody has been on this disk before, as far as it knows: linearizable reads wait for what the others say. */
+  /** Marks the disk as new, so that linearizable reads wait for the other members' answers. */
   #beNew(): void {
     const { readiness, replica, wall } = this.#context;
     readiness.lose('new', this.#rebuild.partitions, wall());
@@ -193,7 +207,7 @@ export class DiskLossDetector implements FamilyHandler {
       writeDiskRecordTell(writer, id, replica.flushes.least, peerRecords.told(peer));
     } else if (type === DISK_RECORD_TELL) {
       const { flushedUpTo, record } = readDiskRecordTell(reader);
-      // Answers to a question of an earlier start count for nothing.
+      // Ignore answers to a request from an earlier run.
       if (id === links.bootId) this.#told(peer, flushedUpTo, record);
     } else if (type === DISK_RECORD_MARK) {
       peerRecords.marked(peer, readDiskRecord(reader));
@@ -203,7 +217,7 @@ export class DiskLossDetector implements FamilyHandler {
     }
   }
 
-  /** A member told what it remembers of us; undefined if it never met us. */
+  /** Handles a member's answer. `record` is undefined if it never met this node. */
   #told(peer: NodeId, flushedUpTo: Uint8Array, record: DiskRecord | undefined): void {
     const answer = this.#answers.get(peer);
     const expected = answer?.expected;
@@ -224,19 +238,19 @@ export class DiskLossDetector implements FamilyHandler {
     this.#settleIfHeard();
   }
 
-  /** Whether rows are missing, by what a member remembers. */
+  /** Checks whether a member's record reveals a loss. */
   #judge(peer: NodeId, record: DiskRecord, expected: DiskRecord): void {
     const context = this.#context;
     const { identity } = context;
     const loss = this.#loss;
-    // Stamps go on above those that are lost.
+    // Issue future timestamps above the lost ones.
     const { generation, time, logical } = record;
     const stamp = encodeStamp({ time, logical, actor: 0, counter: 0 });
     if (!isTooFarAhead(context, stamp)) identity.observe(stamp);
     const missing = identity.opened.isNew ? lossOfAll(peer) : lossOf(peer, record, expected);
     loss.generationRemembered = Math.max(loss.generationRemembered, generation);
     if (missing === undefined) {
-      // It knows this generation and none before it.
+      // Its record is of this generation, not of an earlier one.
       if (generation === expected.generation) this.#rebuild.cleared(peer);
       return;
     }
@@ -249,21 +263,23 @@ export class DiskLossDetector implements FamilyHandler {
     }
   }
 
-  /** Whether more was missing when the disk was opened, by a member's memory, than the last writes it showed itself. */
+  /**
+   * Returns true if a member's record shows a greater loss than the last writes that storage itself reported.
+   */
   #isOtherDisk(peer: NodeId, record: DiskRecord): boolean {
     const opened = openedRecord(this.#context.identity);
     return lossOf(peer, record, opened) !== undefined && (!this.#hasShownLoss || isOtherDisk(record, opened));
   }
 
-  // The phases of a start.
+  // Phase transitions.
 
-  /** The actor may issue stamps, or it cannot be stored. */
+  /** Called when the actor's reservation is durable, or could not be stored. */
   #reserved(error: CodedError | undefined): void {
     if (error === undefined) this.#settleIfHeard();
     else if (this.#phase === 'asking') this.#finish(error);
   }
 
-  /** Goes on once everybody who is connected was heard and the time to connect is over, or all were heard. */
+  /** Ends the `asking` phase once all members have answered or the timeout has expired. */
   #settleIfHeard(): void {
     if (this.#phase !== 'asking' || !this.#context.identity.isReserved) return;
     const waitedMs = this.#context.now() - this.#startedAt;
@@ -288,7 +304,7 @@ export class DiskLossDetector implements FamilyHandler {
     done?.(error);
   }
 
-  /** A node that went on alone meets somebody. */
+  /** Handles the first contact after the node started alone. */
   #meetFirst(): void {
     this.#phase = 'meeting';
     this.#meetingUntil = this.#context.now() + DISK_RECORD_WAIT_MS;
@@ -300,7 +316,7 @@ export class DiskLossDetector implements FamilyHandler {
     this.#context.readiness.setUnsure(false, false);
   }
 
-  // Time and members.
+  // Ticks and membership changes.
 
   livenessChanged(link: Link): void {
     const answer = this.#answers.get(link.member.id);
@@ -311,7 +327,10 @@ export class DiskLossDetector implements FamilyHandler {
     this.#ask(answer, this.#context.now());
   }
 
-  /** A broken pipe may end a process at the other end, and what was on its way to it. */
+  /**
+   * Forgets the last progress report after a reconnect, since the report may be lost or the peer may have
+   * restarted.
+   */
   #checkPipe(answer: PeerAnswer): void {
     const { link } = answer;
     if (link.generation === answer.generation) return;
@@ -327,19 +346,21 @@ export class DiskLossDetector implements FamilyHandler {
     writeDiskRecordAsk(writer, this.#context.links.bootId);
   }
 
-  /** A record that grew with rows of this turn is stored with them. */
+  /** Stores peer records in the same write batch as the rows that advanced them. */
   endTurn(): void {
     if (this.#context.peerRecords.isUrgent) this.#context.peerRecords.store(this.#context.replica);
   }
 
   /**
-   * Members came and went. Who goes is not waited for any more. Who comes is asked like everybody else, unless it told
-   * this run of the process before it went, or all told already and nothing is missing: then this disk is known to be the
-   * one this node had, so it knows every epoch that an earlier run knew, and none of those can have met the newcomer.
+   * Follows a membership change. Departed members are no longer waited for.
+   *
+   * A new member is queried like any other, with two exceptions: it already answered in this run before it
+   * left; or all members have answered and nothing is lost. In the second case the disk is intact, so it
+   * knows every epoch that earlier runs knew, and none of those runs can have met the new member.
    */
   topologyChanged(before: Topology, topology: Topology): void {
     const { identity, readiness, links, replica } = this.#context;
-    // Again: a loss may have been found since the epoch was stored.
+    // Repeat this, since a loss may have been found after the epoch was stored.
     this.#rebuild.topologyComing(before, topology);
     this.#rebuild.topologyChanged(topology);
     const wasOnlyMember = this.#answers.size === 0;
@@ -355,7 +376,7 @@ export class DiskLossDetector implements FamilyHandler {
     if (!isChanged) return;
     identity.isAllTold = this.#answers.unheard === 0;
     this.#answers.store(replica);
-    // What is true of a start without the others is true again.
+    // A new disk that had no peers at startup has some now, so it must wait for their answers.
     if (wasOnlyMember && identity.opened.isNew && readiness.reason === undefined) this.#beNew();
     this.#settleIfHeard();
   }
@@ -371,7 +392,7 @@ export class DiskLossDetector implements FamilyHandler {
     }
     this.#loss.tick(now);
     this.#answers.storeAgain(replica);
-    // Only what is durable, and sure: the others remember it.
+    // Report only durable state, and only after the check, since peers record it.
     if (this.#phase !== 'asking' && identity.isDurable && now >= this.#markAt) {
       this.#markAt = now + markEveryMs;
       this.#markSome(now);
@@ -381,7 +402,7 @@ export class DiskLossDetector implements FamilyHandler {
     peerRecords.store(replica);
   }
 
-  /** Tells those who were not told for longest how far the disk has come. */
+  /** Reports durable progress to the members that have waited longest for a report. */
   #markSome(now: number): void {
     const { generation, actor, reserved, markDurable } = this.#context.identity;
     const { time, logical } = markDurable;
@@ -395,13 +416,13 @@ export class DiskLossDetector implements FamilyHandler {
     }
   }
 
-  /** What gossip says of it: since when this node is rebuilt after a loss, wall milliseconds; 0 when it is not. */
+  /** For gossip: the wall time since which this node has been rebuilding, in milliseconds; otherwise 0. */
   get rebuildingSince(): number {
     const { reason, sinceWall } = this.#context.readiness;
     return reason === 'lost' ? sinceWall : 0;
   }
 
-  /** How many members did not tell this run of the process what they remember. */
+  /** Number of members that have not answered in this run. */
   get unheard(): number {
     return this.#answers.unheard;
   }

@@ -1,9 +1,8 @@
 /**
- * What a node does once it knows that rows are missing on its disk, and makes durable in one batch:
- *
- * - it takes a new actor, since counters of the old one may have been issued that the disk does not know of;
- * - it raises its *generation*, the number of times it lost its disk, so that the others tell the two actors apart;
- * - no partition is ready until it was rebuilt (`rebuild.ts`).
+ * Handles a detected disk loss. In one durable write batch, the node:
+ * - takes a new actor, since the old one may have issued counters that the disk does not show;
+ * - raises its *generation*, the number of its disk losses, so that peers can order the two actors;
+ * - marks all partitions not ready until they are rebuilt (`rebuild.ts`).
  */
 
 import type { CodedError } from '../../base/errors.ts';
@@ -13,14 +12,16 @@ import { readinessKey } from '../../replica/partition-readiness.ts';
 import type { NodeContext } from '../shared/context.ts';
 import type { Rebuild } from './rebuild.ts';
 
-/** A loss that could not be stored, since the disk is full, is stored again after so long, milliseconds. */
+/** Delay before retrying if the loss cannot be stored, as on a full disk. Milliseconds. */
 const retryMs = 500;
 
-/** Whom a loss concerns. */
+/** Callbacks for a loss. */
 export interface DiskLossEvents {
-  /** The new actor may issue stamps, or the loss could not be stored. */
+  /** Called when the new actor may issue timestamps, or the loss could not be stored. */
   stored(error: CodedError | undefined): void;
-  /** More is missing than the last writes: what goes with that is to be stored in this turn too. */
+  /**
+   * Called if more than the last writes is missing. Any resulting changes must be stored in this iteration.
+   */
   otherDisk(): void;
 }
 
@@ -30,11 +31,11 @@ export class DiskLoss {
   readonly #storage: Storage;
   readonly #rebuild: Rebuild;
   readonly #events: DiskLossEvents;
-  /** What happened, in words; undefined while nothing is known to be missing. */
+  /** Description of the loss; undefined while none is known. */
   reason: string | undefined = undefined;
-  /** The highest generation that a member remembers of this node. */
+  /** This node's highest generation in any peer record. */
   generationRemembered = -1;
-  /** Not only the last writes are missing: what the disk was told to keep through a power loss is gone too. */
+  /** Even fsynced data is missing, not only the last writes. */
   #isOtherDisk = false;
   #retryAt: number = Number.POSITIVE_INFINITY;
 
@@ -52,7 +53,7 @@ export class DiskLoss {
     this.#events = events;
   }
 
-  /** Rows are missing, and nobody knew of that before. */
+  /** Records a newly detected loss and starts the rebuild. */
   begin(reason: string): void {
     const { identity, readiness, replica, wall, log } = this.#context;
     const { partitions } = this.#rebuild;
@@ -79,14 +80,14 @@ export class DiskLoss {
     });
   }
 
-  /** A member remembers more than the last writes that are missing. */
+  /** Records that a peer record shows more missing than the last writes. */
   foundOtherDisk(): void {
     if (this.#isOtherDisk) return;
     this.#isOtherDisk = true;
     if (this.reason !== undefined) this.#events.otherDisk();
   }
 
-  /** The loss is known, and a member remembers a generation that the others did not. */
+  /** Raises the generation above that of a peer record that arrived after the loss was declared. */
   outliveRemembered(): void {
     const { identity, replica } = this.#context;
     identity.generation = this.generationRemembered + 1;

@@ -1,7 +1,7 @@
 /**
- * What a node expects the others to remember of its disk, and what it means if they remember more.
- *
- * Expected records are stored for the members that were not heard yet (`peer-answers.ts`).
+ * Expected records: the most that a member's peer record may say of this node if the disk is intact. This
+ * file stores them for members that have not answered yet (`peer-answers.ts`), and describes the loss if a
+ * record is ahead.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -19,13 +19,13 @@ import { compareMarks } from '../shared/identity.ts';
 
 export const expectedRecordsKey: ByteString = `${META_PREFIX}baselines`;
 
-/** What a member that was not heard yet may remember of this node at most. */
+/** The upper bound for the record of a member that has not answered yet. */
 export interface Expected {
   readonly id: NodeId;
   readonly expected: DiskRecord;
 }
 
-/** The note to keep; undefined when everybody was heard and it is to be removed. */
+/** Encodes the metadata record. Returns undefined, which deletes it, if all members have answered. */
 export function noteOfExpected(unheard: readonly Expected[]): Uint8Array | undefined {
   if (unheard.length === 0) return undefined;
   const writer = new ByteWriter(64 * unheard.length);
@@ -36,7 +36,7 @@ export function noteOfExpected(unheard: readonly Expected[]): Uint8Array | undef
   return sealed(writer.view());
 }
 
-/** Reads the note back; undefined if it is damaged. */
+/** Loads the metadata record. Returns undefined if it is damaged. */
 export function readExpected(storage: Storage): ReadonlyMap<NodeId, DiskRecord> | undefined {
   const records = new Map<NodeId, DiskRecord>();
   const note = storedNote(storage, expectedRecordsKey);
@@ -53,23 +53,23 @@ export function readExpected(storage: Storage): ReadonlyMap<NodeId, DiskRecord> 
   }
 }
 
-/** The disk is empty, and a member remembers this node. */
+/** Describes the loss when the disk is empty but a member remembers this node. */
 export function lossOfAll(peer: NodeId): string {
   return `the disk is empty, and ${peer} remembers what this node wrote and acknowledged before`;
 }
 
-/** What a disk lost with its last writes lies so close together, milliseconds. */
+/** The longest span of lost writes that still counts as only the last writes, in milliseconds. */
 const lastWritesMs = 60_000;
 
-/** Whether a member's memory shows that the disk is another one, or lacks more than its last writes. */
+/** Returns true if a peer record shows that the disk was replaced, or lacks more than its last writes. */
 export function isOtherDisk(record: DiskRecord, expected: DiskRecord): boolean {
   const isLaterLife = record.generation > expected.generation || record.actor !== expected.actor;
   return (record.actor !== 0 && isLaterLife) || record.time - expected.time > lastWritesMs;
 }
 
-/** What a member's memory says is missing on the disk, in words; undefined if nothing is. */
+/** Describes the loss that a peer record reveals, or returns undefined if it reveals none. */
 export function lossOf(peer: NodeId, record: DiskRecord, expected: DiskRecord): string | undefined {
-  // Without an actor: it acknowledged rows before it said where it stands.
+  // The record has no actor if this node acknowledged rows before its first progress report.
   const isNameless = record.actor === 0;
   if (record.generation < expected.generation && !isNameless) return undefined;
   if (isNameless) {

@@ -1,23 +1,24 @@
 /**
- * What a node has to fetch while owners change: which partitions, and from whom.
+ * Plans a node's rebalancing: which partitions it must copy, and from which peers. A pure function of the
+ * topology and the node.
  *
- * A new owner asks every old owner for what the other did not have, since a write may lie on any W of them. Where
- * the list gets shorter, every owner that stays does the same: a write may be left on one node, which a quorum of the
- * shorter list need not include. Pure: a function of the topology and the node.
+ * A new replica compares with every old replica, since an acknowledged write may be on any W of them. If a
+ * replica set shrinks, each remaining replica does the same: a write may be left on a single node, which a
+ * quorum of the smaller set need not include.
  */
 
 import type { NodeId } from '../../ports/transport.ts';
 import type { Topology } from '../../topology/topology.ts';
 
-/** A partition to be compared here with these peers, in this order. */
+/** A partition to compare with these peers, in this order. */
 export interface PartitionMove {
   readonly partition: number;
   readonly peers: readonly NodeId[];
 }
 
 /**
- * The partitions `self` has to compare before the change goes on; none outside phase `copy`.
- * @param zoneOf what a member fails together with: those of the own zone are asked first
+ * Returns the partitions that `self` must compare before the change advances; none outside the `copy` phase.
+ * @param zoneOf a member's failure zone; peers in this node's zone come first
  */
 export function movesTo(self: NodeId, topology: Topology, zoneOf: (id: NodeId) => string): PartitionMove[] {
   const moves: PartitionMove[] = [];
@@ -29,7 +30,7 @@ export function movesTo(self: NodeId, topology: Topology, zoneOf: (id: NodeId) =
   return moves;
 }
 
-/** Whom `self` has to ask for a partition. */
+/** Returns the peers with which `self` must compare a partition. */
 function peersOf(self: NodeId, topology: Topology, partition: number): NodeId[] {
   const before = topology.read.preferenceListOfPartition(partition);
   const after = topology.next.preferenceListOfPartition(partition);
@@ -38,7 +39,7 @@ function peersOf(self: NodeId, topology: Topology, partition: number): NodeId[] 
   return !before.includes(self) || after.length < before.length ? present : [];
 }
 
-/** The own zone first; within a zone another one first for each partition, so that all give their share. */
+/** Puts peers in this node's zone first, and rotates the order by partition to spread the load. */
 function nearestFirst(
   self: NodeId,
   peers: readonly NodeId[],

@@ -1,15 +1,13 @@
 /**
- * The other members as a node meets them that wants to know whether its disk is the one it had
- * (`disk-loss-detector.ts`).
+ * Per-member state of the disk check (`disk-loss-detector.ts`).
  *
- * Each is asked once what it remembers. Only when it told, and that is durable, does it learn what our disk holds: by
- * acknowledgements, and by being told how far the disk has come (MARK). So what it remembers when it is asked is never of
- * the run of the process that asks. The members may change meanwhile: one that is new remembers nothing, and one that is
- * gone for good is not waited for.
+ * Each member is asked once for its record of this node. It receives no acknowledgement or progress report
+ * (DISK_RECORD_MARK) until its answer is durably noted, so an answer never describes the run that asks.
+ * Members may change meanwhile: a new one has no record, and a departed one is not waited for.
  *
- * What a member remembers is compared with what the disk said when it was opened. But a node may start while a member is
- * away, go on, and be started again before they meet: by then its disk says more, and what was missing at first would not
- * be noticed any more. So the first word of the disk is stored for each member until that member was heard.
+ * An answer is compared with the disk's state at startup. A node may start, accept writes and restart while a
+ * member is unavailable, and the new writes would hide the loss. So the state at the first such startup is
+ * stored for each member until that member answers.
  */
 
 import type { Storage } from '../../ports/storage.ts';
@@ -20,17 +18,19 @@ import type { Link } from '../peers/links.ts';
 import { compareMarks } from '../shared/identity.ts';
 import { expectedRecordsKey, noteOfExpected, readExpected } from './expected-records.ts';
 
-/** A member that was told once is told again after so long, even if nothing changed, milliseconds. */
+/** Interval at which an unchanged progress report is repeated, in milliseconds. */
 const markAgainMs = 10_000;
-/** In a large cluster each hears it less often, but some always have. */
+/**
+ * Members per progress report. In a large cluster each is updated less often, but some are always current.
+ */
 const marksAtATime = 3;
 
-/** A member as this run of the process meets it. */
+/** The state of one member in this run. */
 export class PeerAnswer {
   readonly link: Link;
-  /** The pipe it was met on, as `Link.generation` counts them. */
+  /** The `Link.generation` of the connection last seen. */
   generation: number;
-  /** What it remembers is compared with this; undefined once it told. */
+  /** The upper bound for its record; undefined once it has answered. */
   expected: DiskRecord | undefined;
   askedAt = 0;
   markedAt: number = Number.NEGATIVE_INFINITY;
@@ -43,19 +43,19 @@ export class PeerAnswer {
     link.withheld = [];
   }
 
-  /** It told what it remembers of us. */
+  /** True once it has answered. */
   get told(): boolean {
     return this.expected === undefined;
   }
 
-  /** That it told is durable: it may learn what our disk holds, and remember it. */
+  /** Releases the withheld acknowledgements, now that its answer is durably noted. */
   noted(): void {
     const withheld = this.link.withheld ?? [];
     this.link.withheld = undefined;
     for (const acknowledgement of withheld) acknowledgement.stored(undefined);
   }
 
-  /** Whether it is to be told how far our disk has come: that is news to it, or it is a while ago. */
+  /** Returns true if it is due a progress report, because the disk has advanced or the last report is old. */
   isMarkDue(record: DiskRecord, now: number): boolean {
     const { link, marked, markedAt } = this;
     if (link.withheld !== undefined || !link.up) return false;
@@ -70,11 +70,11 @@ export class PeerAnswer {
 
 export class PeerAnswers {
   readonly #answers: Map<NodeId, PeerAnswer> = new Map();
-  /** Who went after it had told: should it come back, it remembers this run, and none that it did not tell of. */
+  /** Members that answered and then left. If one rejoins, its record can only have advanced in this run. */
   readonly #departed: Set<NodeId> = new Set();
-  /** What the disk said when it was opened, or says since rows are known to be missing. */
+  /** The disk's state at startup, or the reset state after a loss. */
   #first: DiskRecord = { generation: 0, actor: 0, reserved: 0, time: 0, logical: 0 };
-  /** Somebody was heard, and the note does not say so yet. */
+  /** The metadata record is out of date because storing it failed. */
   #isDirty = false;
 
   constructor(links: Iterable<Link>) {
@@ -82,8 +82,9 @@ export class PeerAnswers {
   }
 
   /**
-   * Reads back what is expected of members that were not heard; of all others that is `opened`, what the disk says now.
-   * @returns false if the note is damaged.
+   * Loads the expected records of members that had not answered. All others expect `opened`, the disk's
+   * current state.
+   * @returns false if the metadata record is damaged.
    */
   load(storage: Storage, opened: DiskRecord): boolean {
     this.#first = opened;
@@ -92,13 +93,16 @@ export class PeerAnswers {
     return stored !== undefined;
   }
 
-  /** Rows are known to be missing: whoever was not heard yet can only remember what came before. */
+  /**
+   * Resets the expected records after a loss. Members that have not answered can only remember the state
+   * before it.
+   */
   expectNothing(record: DiskRecord): void {
     this.#first = record;
     for (const answer of this.#answers.values()) if (!answer.told) answer.expected = record;
   }
 
-  /** Stores who was heard; only then may they remember more of us. */
+  /** Stores which members have answered. Only then may their records advance. */
   store(replica: Replica): void {
     this.#isDirty = false;
     const heard = this.heard();
@@ -113,7 +117,7 @@ export class PeerAnswers {
     });
   }
 
-  /** Stores it again if that failed. */
+  /** Retries `store` if it failed. */
   storeAgain(replica: Replica): void {
     if (this.#isDirty) this.store(replica);
   }
@@ -130,20 +134,20 @@ export class PeerAnswers {
     return this.#answers.size;
   }
 
-  /** Those that told. */
+  /** Returns the members that have answered. */
   heard(): PeerAnswer[] {
     return [...this.#answers.values()].filter(({ told }) => told);
   }
 
-  /** How many did not tell yet. */
+  /** Number of members that have not answered. */
   get unheard(): number {
     return this.size - this.heard().length;
   }
 
   /**
-   * The members are those of these links from now on. One that went and came back is another one, and has told if it
-   * did before.
-   * @returns who came, and whether anybody came or went.
+   * Updates the members to match the links. A member that left and rejoined gets a new entry, which counts as
+   * answered if the old one did.
+   * @returns the added members, and whether the membership changed.
    */
   follow(links: Iterable<Link>): { readonly came: readonly PeerAnswer[]; readonly isChanged: boolean } {
     const before = new Map(this.#answers);
@@ -165,7 +169,7 @@ export class PeerAnswers {
     return { came, isChanged: came.length + before.size > 0 };
   }
 
-  /** Who is to be told now how far our disk has come: those who were not told for longest. */
+  /** Returns the members to send a progress report now: those that have waited longest. */
   dueForMark(record: DiskRecord, now: number): readonly PeerAnswer[] {
     const due = [...this.#answers.values()].filter((answer) => answer.isMarkDue(record, now));
     if (due.length <= marksAtATime) return due;

@@ -1,19 +1,19 @@
 /**
- * The rebuild: brings here the rows that this node is to hold and does not, from the other replicas. Anti-entropy
- * compares a partition with one replica after the other, and exchanges what differs.
+ * The rebuild: fetches the rows that this node should hold but lacks, by running anti-entropy with each other
+ * replica in turn.
  *
- * There are two reasons to lack rows; a partition may have both, and one comparison then serves both:
+ * A partition may lack rows for either or both of two reasons, and one comparison serves both:
+ * - *Lost*: the disk lost them. The partition serves ordinary reads once it has been compared with all live
+ *   replicas, and linearizable reads once compared with all replicas (`src/replica/partition-readiness.ts`).
+ *   A coordinator that does not know of this run yet may still count an earlier run's acknowledgement
+ *   (`WriteFlight.peerReborn`), and that row may reach the other replicas after they were compared. So full
+ *   readiness requires comparisons that began after all replicas answered the disk check.
+ * - *Gained*: the topology is changing (`move-plan.ts`), and the change waits until every old replica has
+ *   been compared. A coordinator that does not know the epoch yet may write to the old replicas alone, after
+ *   they were compared. So only comparisons that began after all members know the epoch count.
  *
- * - *Lost*: the disk lost them. Compared with every replica that is live, the partition answers reads again; with all
- *   replicas, it counts in linearizable reads too (`src/replica/partition-readiness.ts`). A member that does not know
- *   yet of this run may count, for a write under way, what an earlier run acknowledged (`WriteFlight.peerReborn`), and
- *   the row may reach the others after they were compared. So `full` takes comparisons begun after all replicas told.
- * - *Gained*: owners change (`move-plan.ts`), and the change waits until every old owner was compared. Somebody who does
- *   not know the epoch yet may count a write by the old owners alone, and it may reach one of them after it was
- *   compared. So only comparisons begun after all members know the epoch count.
- *
- * What was lost is kept in the readiness note, what is gained follows from the topology. Comparisons done are not kept:
- * after a crash they are begun again, and comparing again what is equal costs next to nothing.
+ * Lost partitions are stored in the readiness record, and gained ones follow from the topology. Individual
+ * comparisons are not stored. They are repeated after a crash, which is cheap for equal partitions.
  */
 
 import type { CodedError } from '../../base/errors.ts';
@@ -24,11 +24,13 @@ import type { NodeContext } from '../shared/context.ts';
 import { doAllKnowEpoch } from '../shared/known-epoch.ts';
 import { movesTo } from './move-plan.ts';
 
-/** What the rebuild needs of anti-entropy. */
+/** The rebuild's interface to anti-entropy. */
 export interface RebuildSource {
-  /** Comparisons begin once the node has started. */
+  /** True once the node has started, so that comparisons may begin. */
   readonly open: boolean;
-  /** Compares a partition with a peer and exchanges what differs; `done` is called once. See `RepairHandler`. */
+  /**
+   * Compares a partition with a peer and exchanges the differences. Calls `done` once. See `RepairHandler`.
+   */
   compare(
     partition: number,
     peer: NodeId,
@@ -42,19 +44,19 @@ interface Compared {
   readonly rowBytesTaken: number;
 }
 
-/** A partition that the change under way waits for. */
+/** A partition that must be copied before the current change can advance. */
 export interface Move {
-  /** Old owners that were not compared yet, in this order. */
+  /** Old replicas still to be compared, in order. */
   owners: readonly NodeId[];
-  /** Rows of one old owner are here. */
+  /** The rows of at least one old replica have arrived. */
   isFetched: boolean;
 }
 
-/** Partitions compared at a time: as many as anti-entropy has sessions for. */
+/** Maximum concurrent comparisons, equal to anti-entropy's limit for rebalancing sessions. */
 export const COMPARISONS_MAX = 24;
-/** Levels are judged anew this often, milliseconds: somebody who was waited for may have gone. */
+/** Interval for re-evaluating readiness, in milliseconds, since an awaited replica may have gone down. */
 const judgeEveryMs = 250;
-/** After a comparison failed its peer is left alone for so long, milliseconds. */
+/** Delay before a peer is retried after a failed comparison, in milliseconds. */
 const retryMs = 500;
 const storeEveryMs = 1000;
 
@@ -62,28 +64,31 @@ export class Rebuild {
   readonly #context: NodeContext;
   readonly #source: RebuildSource;
   #partitions: readonly number[] | undefined = undefined;
-  /** By peer and lost partition: the level that their comparison is good for. */
+  /** For each peer and lost partition, the readiness level that their comparison supports. */
   #levels: Map<NodeId, Uint8Array> = new Map();
-  /** What the change under way waits for here, by partition; and how much that was at first. */
+  /** The partitions still to be copied for the current change, and their initial number. */
   readonly moves: Map<number, Move> = new Map();
   movesListed = 0;
-  /** All members know the epoch in force. */
+  /** All members know the current epoch. */
   #mayMove = false;
-  /** Partitions being compared, those of an earlier round too: they cost the same until they end. */
+  /**
+   * Partitions being compared. Comparisons of an earlier generation count too, since they use a session until
+   * they end.
+   */
   readonly #underway: Set<number> = new Set();
   readonly #retryAt: Map<NodeId, number> = new Map();
-  /** Raised with each loss: what was under way before counts for nothing. */
+  /** Incremented on each loss, which invalidates comparisons in progress. */
   #round = 0;
   #storeAt = 0;
   #judgeAt = 0;
   #isDirty = false;
-  /** Rows taken over since the disk lost some. */
+  /** Rows received since the loss. */
   rows = 0;
-  /** Rows and bytes that came because owners changed, since start. */
+  /** Rows and bytes received by rebalancing since startup. */
   rowsMoved = 0;
   bytesMoved = 0;
   #startedAt = 0;
-  /** Members that told what they remember: they know of this run. */
+  /** Members that have answered the disk check, and so know of this run. */
   readonly #told: Set<NodeId> = new Set();
 
   constructor(context: NodeContext, source: RebuildSource) {
@@ -92,7 +97,7 @@ export class Rebuild {
     this.#listMoves();
   }
 
-  /** Partitions this node is to hold, of which there are other replicas. */
+  /** The partitions that this node replicates and that have other replicas. */
   get partitions(): readonly number[] {
     this.#partitions ??= this.#list();
     return this.#partitions;
@@ -108,7 +113,7 @@ export class Rebuild {
     return partitions;
   }
 
-  /** The other replicas that reads ask, but those that are gone for good. */
+  /** Returns the other replicas in the read set, except those declared gone. */
   #othersOf(partition: number, topology: Topology = this.#context.topology): readonly NodeId[] {
     const { self } = this.#context;
     const replicas = topology.read.preferenceListOfPartition(partition);
@@ -120,8 +125,9 @@ export class Rebuild {
   }
 
   /**
-   * A later epoch is about to be stored, or put in force. Partitions that it gives this node are lost ones if their copying is over:
-   * an earlier run did that, and this disk has forgotten it. While rows are missing it may have been so for any.
+   * Called before a later epoch is stored or installed. If the epoch gives this node partitions whose `copy`
+   * phase is over, an earlier run copied them and the disk has lost them, so they are marked lost. While the
+   * disk is known to lack rows, the same applies in any phase.
    */
   topologyComing(before: Topology, next: Topology): void {
     const { readiness, self, wall } = this.#context;
@@ -141,9 +147,9 @@ export class Rebuild {
     this.#store();
   }
 
-  /** Members and owners changed. */
+  /** Follows a topology change. */
   topologyChanged(topology: Topology): void {
-    // Listed when it is needed, which it hardly ever is: a new epoch is not to hold requests up.
+    // Recompute lazily: the list is rarely needed, and installing an epoch must not delay requests.
     this.#partitions = undefined;
     for (const peer of this.#levels.keys()) if (!topology.has(peer)) this.#levels.delete(peer);
     for (const peer of this.#told) if (!topology.has(peer)) this.#told.delete(peer);
@@ -151,7 +157,7 @@ export class Rebuild {
     this.#releaseOthers();
   }
 
-  /** What this node holds no more need not be won back. */
+  /** Marks the partitions that this node no longer replicates as ready, since they need no rebuild. */
   #releaseOthers(): void {
     const { readiness, topology } = this.#context;
     if (readiness.isFull) return;
@@ -162,7 +168,7 @@ export class Rebuild {
     if (readiness.isFull) this.#store();
   }
 
-  /** Comparisons under way count for the moves they were begun for, and not for those listed now. */
+  /** Plans the moves again. Comparisons in progress count only for the moves that they were started for. */
   #listMoves(): void {
     const { self, topology, links } = this.#context;
     const moves = movesTo(self, topology, (id) => links.zoneOf(id));
@@ -173,8 +179,8 @@ export class Rebuild {
   }
 
   /**
-   * The disk lost rows: begins, or begins again from nothing. The note may be older than the topology, if the node ended between
-   * the two.
+   * Starts or restarts the rebuild after a loss. The readiness record may be older than the topology if the
+   * node stopped between the two writes.
    */
   restart(): void {
     this.#round++;
@@ -186,7 +192,7 @@ export class Rebuild {
     this.#releaseOthers();
   }
 
-  /** A member told what it remembers of this node: from now on it counts nothing of an earlier run. */
+  /** Records that a member answered the disk check. It no longer counts acknowledgements of earlier runs. */
   told(peer: NodeId): void {
     this.#told.add(peer);
   }
@@ -195,7 +201,9 @@ export class Rebuild {
     return this.#told.has(peer);
   }
 
-  /** A peer never met this node before: on a new disk it has nothing to give back. */
+  /**
+   * Records that a peer knows no earlier state of this node, so a new disk has nothing to recover from it.
+   */
   cleared(peer: NodeId): void {
     if (this.#context.readiness.reason !== 'new') return;
     this.#levelsOf(peer).fill(READY_FULL);
@@ -212,7 +220,7 @@ export class Rebuild {
     return levels;
   }
 
-  /** Begins comparisons, as many as may run. Call every few milliseconds. */
+  /** Starts as many comparisons as allowed. Call it every few milliseconds. */
   tick(now: number): void {
     const { readiness } = this.#context;
     if (this.#isDirty && now >= this.#storeAt) this.#store();
@@ -235,7 +243,7 @@ export class Rebuild {
     }
   }
 
-  /** Compares a partition with the next peer that can be reached, if there is one. */
+  /** Compares a partition with the next reachable peer, if there is one. */
   #begin(partition: number, now: number): void {
     const { links, readiness } = this.#context;
     const move = this.#mayMove ? this.moves.get(partition) : undefined;
@@ -254,7 +262,7 @@ export class Rebuild {
       this.#underway.delete(partition);
       if (round !== this.#round) return;
       const at = this.#context.now();
-      // What came stays, also where the comparison that was to prove it failed.
+      // Received rows are kept, and counted, even if the comparison failed.
       if (compared !== undefined) this.#count(compared, owner !== undefined);
       if (error !== undefined) {
         this.#retryAt.set(peer, at + retryMs);
@@ -278,7 +286,10 @@ export class Rebuild {
     this.bytesMoved += rowBytesTaken;
   }
 
-  /** Raises the level of a partition as far as its comparisons allow, and ends its move when nothing is missing. */
+  /**
+   * Raises a partition's readiness as far as its comparisons allow, and completes its move if nothing is
+   * missing.
+   */
   #judge(partition: number): void {
     const { readiness, links } = this.#context;
     const { reason } = readiness;
@@ -307,7 +318,7 @@ export class Rebuild {
     this.#store();
   }
 
-  /** Stores the levels, or takes the note away when there is nothing left to remember. */
+  /** Stores the readiness levels, or deletes their record once all partitions are ready. */
   #store(): void {
     const { replica, readiness } = this.#context;
     this.#isDirty = false;

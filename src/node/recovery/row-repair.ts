@@ -1,23 +1,22 @@
 /**
- * The row mender: brings back, from the other replicas, rows that fail their checksum here.
+ * Repairs rows that fail their checksum, by reading them from the other replicas.
  *
- * Whoever meets a damaged row (a read, a scan, the clean-up that walks over all rows) queues its key here; a few at a
- * time are read from the other replicas and written anew. A damaged row is never given to anybody meanwhile
- * (`replica.ts`).
+ * A read, a scan or the background sweep that finds a damaged row queues its key here, and a few rows at a
+ * time are fetched and rewritten. A damaged row is never served meanwhile (`replica.ts`). The queue is
+ * bounded; keys that do not fit are found again by the next sweep.
  *
- * All other replicas are asked, under the rules of a linearizable read: what they hold between them includes
- * every write that was acknowledged by more than this node. A row stays queued until they all can be
- * reached. The queue has a bound; what does not fit is met again by the next walk.
+ * The repair is a linearizable read of all other replicas, which together hold every write that was
+ * acknowledged by more than this node. A row stays queued until all of them are reachable.
  *
- * Several replicas may hold a row damaged at a time; if each waited for the others, none would be mended. Those
- * that say so are not waited for as long as they are, this node counted, fewer than W of the key's policy: each
- * acknowledged write is then on one that can be read. With W or more of them it may be on none, and what is left
- * may be older than what was acknowledged: the row stays damaged until the key is written anew.
+ * Several replicas may hold the same row damaged, and waiting for each other would deadlock. So damaged
+ * copies are ignored while they number fewer than the policy's W, including this one: every acknowledged
+ * write is then on a readable copy. With W or more, the remaining copies may be older than an acknowledged
+ * write, so the row stays damaged until the key is rewritten.
  *
- * A damaged row whose stamp seems to be of just now may belong to a write under way, which counts on this
- * node's acknowledgement. Its coordinator is a replica and put the row into its own write batch before it sent it, so
- * it answers with it, unless its own disk refused the row. For those the mender asks once more when the time
- * of a request is over, and believes what all say then.
+ * A damaged row with a recent timestamp may belong to a write in flight that counts this node's
+ * acknowledgement. Its coordinator is a replica and put the row into its own write batch before sending it,
+ * so it returns the row unless its disk rejected it. To cover that case, the repair reads again after a
+ * request timeout and accepts that result.
  */
 
 import type { Policy } from '../../coordinator/policy.ts';
@@ -29,19 +28,19 @@ import { ReadFlight } from '../requests/quorum/quorum-read.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, observeStamp, timestampNow } from '../shared/context.ts';
 
-/** Keys that are queued. */
+/** Maximum queued keys. */
 const keysMax = 10_000;
-/** Rows being mended at once. */
+/** Maximum concurrent repairs. */
 const mendsMax = 32;
 const tickMs = 100;
-/** A row that could not be mended is left alone for so long, milliseconds. */
+/** Delay before a failed repair is retried, in milliseconds. */
 const retryMs = 1000;
 const mendTimeoutMs = 1000;
 
-/** A damaged row that is queued. */
+/** A queued damaged row. */
 interface DamagedRow {
   readonly noticedAt: number;
-  /** When it is tried next. */
+  /** Monotonic time of the next attempt. */
   from: number;
 }
 
@@ -51,21 +50,21 @@ export class RowMender {
   readonly #damaged: Map<RowKey, DamagedRow> = new Map();
   readonly #underway: Set<RowKey> = new Set();
   #tickAt = 0;
-  /** Rows mended since start. */
+  /** Rows repaired since startup. */
   mended = 0;
 
-  /** @param policies say how many replicas hold what was acknowledged */
+  /** @param policies give each key's W */
   constructor(context: NodeContext, policies: Policies) {
     this.#context = context;
     this.#policies = policies;
   }
 
-  /** Rows that wait to be mended. */
+  /** Number of rows awaiting repair. */
   get waiting(): number {
     return this.#damaged.size;
   }
 
-  /** A row failed its checksum. @returns false if it is queued already. */
+  /** Queues a row that failed its checksum. @returns false if it is already queued. */
   damaged(rowKey: RowKey): boolean {
     if (this.#damaged.has(rowKey)) return false;
     if (this.#context.n > 1 && this.#damaged.size < keysMax) {
@@ -74,7 +73,7 @@ export class RowMender {
     return true;
   }
 
-  /** Begins to mend what is queued. */
+  /** Starts repairs of queued rows. */
   tick(now: number): void {
     if (this.#damaged.size === 0 || now < this.#tickAt) return;
     this.#tickAt = now + tickMs;
@@ -92,7 +91,7 @@ export class RowMender {
       return;
     }
     damaged.from = now + retryMs;
-    // All others of the list that reads ask; this node may be an owner by the other list alone.
+    // All other replicas of the read set. This node may be only in the other set of a topology change.
     const others = plan.replicas.length - (plan.selfIsReplica ? 1 : 0);
     if (plan.remotesLive.length < others) return;
     this.#underway.add(rowKey);
@@ -103,7 +102,8 @@ export class RowMender {
     const deadline = now + mendTimeoutMs;
     const policy: Policy = { r: Math.max(1, others), w: Math.min(2, context.n), strict: true };
     const bearable = this.#damagedBearable(rowKey);
-    // What waits in a redo record is merged into the mended row. Others may have it waiting since theirs is damaged too.
+    // Pending consensus records are merged into the repaired row. Other replicas may also have them pending,
+    // because their copy is damaged too.
     const request = {
       ...{ rowKey, plan, policy, deadline, mending: true, damagedBearable: bearable },
       asLeader: true,
@@ -111,13 +111,13 @@ export class RowMender {
     new ReadFlight(context, request, heard).start();
   }
 
-  /** How many of the others may hold the row damaged too. */
+  /** Returns how many other replicas may also hold the row damaged. */
   #damagedBearable(rowKey: RowKey): number {
     const w = this.#policies.leastW(rowKeyUserKey(rowKey));
     return Math.max(0, Math.min(w, this.#context.n) - 2);
   }
 
-  /** @param afterMs so long after the damage was noticed the others were asked, milliseconds */
+  /** @param afterMs milliseconds between the detection of the damage and the start of the read */
   #replace(rowKey: RowKey, afterMs: number, row: Row | undefined, stamp: Stamp): void {
     const context = this.#context;
     if (isTooFarAhead(context, stamp)) return;

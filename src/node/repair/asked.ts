@@ -1,6 +1,6 @@
 /**
- * Questions of a comparison as the answering side reads them: roots, and buckets with what the asker holds there and
- * what turns out when the own rows are held against it.
+ * Anti-entropy requests as the responder decodes them: roots, and buckets with the initiator's entries and
+ * the differences found against the local rows.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -22,7 +22,7 @@ import type { Shortening } from './tree.ts';
 
 export interface AskedBucket {
   readonly item: BucketPart;
-  /** Index of each entry by short key hash; -1 for those to be left alone. */
+  /** Maps each short key hash to its entry's index, or to -1 if the key is skipped. */
   readonly indices: Map<number, number>;
   readonly versions: Version[];
   readonly found: boolean[];
@@ -32,7 +32,7 @@ export interface AskedBucket {
   damaged: number;
 }
 
-/** A row of ours that lies in a bucket, and its short hashes. */
+/** A local row in a bucket, with its short hashes. */
 export interface MetRow {
   readonly key: number;
   readonly version: Version;
@@ -41,10 +41,9 @@ export interface MetRow {
 }
 
 /**
- * A row of ours meets the list of the asker.
- * @param settledThere it is from before a horizon of theirs that is ahead of ours: if they hold nothing, it was
- *   deleted, and its tombstone collected
- * @param isKept a named bug: it is kept all the same
+ * Compares a local row with the initiator's entries.
+ * @param isBehindPeerHorizon the row is at or below the initiator's horizon, which is ahead of ours. If the
+ *   initiator lacks it, it was deleted and its tombstone collected
  */
 export function meetBucket(
   bucket: AskedBucket,
@@ -87,7 +86,7 @@ export interface AskedRoot {
   readonly horizon: number;
 }
 
-/** Roots are asked about in ascending order of their partitions. */
+/** Reads the requested roots, which are in ascending order of partition. */
 export function readAskedRoots(reader: ByteReader, wide: boolean, partitionCount: number): AskedRoot[] {
   const asked: AskedRoot[] = [];
   let before = -1;

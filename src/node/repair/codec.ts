@@ -1,6 +1,6 @@
 /**
- * The bodies of the messages of a comparison (`src/wire/repair-messages.ts` has their heads), as the two
- * machines exchange them.
+ * Encodes and decodes the bodies of anti-entropy messages. Their headers are in
+ * `src/wire/repair-messages.ts`.
  */
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
@@ -14,25 +14,25 @@ import { readAscending, readShort, writeAscending, writeShort } from '../../wire
 import type { TreeNode } from './tree.ts';
 import { isLeaf, type Shortening } from './tree.ts';
 
-/** Entries of one side in a bucket or a part of one are at most so many. */
+/** Maximum entries that one side lists for a bucket or a part of one. */
 export const ENTRIES_MAX = 8192;
-/** Buckets in one message. */
+/** Maximum buckets per message. */
 export const BUCKETS_MAX = 64;
 export const NODES_MAX = 1024;
-/** Partitions in one message. */
+/** Maximum partitions per message. */
 export const ROOTS_MAX = 512;
 export const PARTS_LOG_MAX = 16;
-/** Bytes of rows in one message. */
+/** Maximum bytes of rows per message. */
 export const ROWS_BYTES_MAX: number = 256 * 1024;
-/** The same while all rows of a partition are carried away: both sides serve clients between two of them. */
+/** The same limit for a bulk copy. It is smaller, so that both sides serve clients between pages. */
 export const PAGE_BYTES_MAX: number = 64 * 1024;
 
-/** In place of a count of buckets: all rows of a partition are asked for, from a key on. */
+/** Replaces the bucket count to request all rows of a partition after a given key. */
 export const FETCH_ALL = 0xffff;
 
 export interface FetchAll {
   readonly partition: number;
-  /** The last row that came; empty for none. */
+  /** The last row key received; empty at the start. */
   readonly after: RowKey;
 }
 
@@ -68,19 +68,22 @@ export function readHash(reader: ByteReader): NodeHash {
 }
 
 /**
- * What a comparison by full hashes rests on at the side that answers. It is told with the first answer and
- * said again with every question about the same roots, since that side keeps nothing in between.
+ * The responder's baseline for a wide session. The responder is stateless, so it sends the baseline with its
+ * first reply, and the initiator repeats it in each further request for the same roots.
  */
 export interface Footing {
-  /** `LocalRows.token` as the first question came: what others hand over later may be in no hash. */
+  /**
+   * `LocalRows.token` at the first request. Rows that other peers deliver later may be missing from the
+   * hashes.
+   */
   readonly token: number;
-  /** Leaves weighed from then on count, monotonic milliseconds of the answering side. */
+  /** Only leaves computed since this time count. Monotonic milliseconds on the responder. */
   readonly since: number;
 }
 
 export function writeFooting(writer: ByteWriter, footing: Footing): void {
   writer.u32(footing.token);
-  // Rounded up: a leaf that was weighed earlier must not count.
+  // Round up, so that a leaf computed earlier does not count.
   writer.u48(Math.ceil(footing.since));
 }
 
@@ -89,12 +92,12 @@ export function readFooting(reader: ByteReader): Footing {
   return { token, since: reader.u48() };
 }
 
-/** Sixteen bits that tell one horizon from another. */
+/** Returns a 16-bit fingerprint of a horizon. */
 export function horizonMark(horizon: number): number {
   return foldTime(0, 0, horizon)[0] & 0xffff;
 }
 
-/** A small count: one byte mostly. */
+/** Writes a small count, usually in one byte. */
 export function writeCount(writer: ByteWriter, count: number): void {
   writeAscending(writer, count, -1);
 }
@@ -108,7 +111,7 @@ export function writeNodeHash(writer: ByteWriter, short: Shortening, hash: NodeH
   else writeShort(writer, short.node(hash), 3);
 }
 
-/** Reads a hash of a node and tells whether it is `own`'s. */
+/** Reads a tree node's hash, and returns a function that compares it with a local hash. */
 export function readEqualNodeHash(reader: ByteReader, short: Shortening): (own: NodeHash) => boolean {
   if (short.wide) {
     const theirs = readHash(reader);
@@ -145,7 +148,7 @@ export function readBucketPart(reader: ByteReader): { item: BucketPart; skipped:
   };
 }
 
-/** The version of an entry as sent: one number if narrow, both lanes if wide. */
+/** An entry's version hash as sent: one number in a narrow session, both lanes in a wide one. */
 export interface Version {
   readonly a: number;
   readonly b: number;
@@ -164,17 +167,19 @@ export function readVersion(reader: ByteReader, short: Shortening): Version {
   return short.wide ? readHash(reader) : { a: readShort(reader, 3), b: 0 };
 }
 
-/** What the answering side found in a bucket. Indices are into the asker's entries. */
+/** The differences that the responder found in a bucket. Indices refer to the initiator's entries. */
 export interface BucketAnswer {
-  /** It has more entries than fit: ask for parts. */
+  /** The bucket has too many entries and must be compared in parts. */
   readonly split: boolean;
-  /** Rows it lacks. */
+  /** Rows that the responder lacks. */
   readonly wants: readonly number[];
-  /** Rows it holds in another version: this one. */
+  /** Rows that it holds in another version, with that version's timestamp. */
   readonly others: readonly { readonly index: number; readonly stamp: Stamp }[];
-  /** Rows only it holds: short key hash, and the time of the stamp. */
+  /** Rows that only it holds: short key hash and timestamp time. */
   readonly only: readonly { readonly key: number; readonly time: number }[];
-  /** Rows it dropped, rows that stay different this time, and rows of its that fail their checksum. */
+  /**
+   * Rows that it deleted, rows that still differ after this session, and its rows that fail their checksum.
+   */
   readonly dropped: number;
   readonly unresolved: number;
   readonly damaged: number;
@@ -256,13 +261,13 @@ export function readBucketAnswer(reader: ByteReader, short: Shortening, entryCou
   return { split: (flags & answerSplit) !== 0, wants, others, only, dropped, unresolved, damaged };
 }
 
-/** A row on the wire costs six bytes more than its key and its bytes. */
+/** Writes a row, with six bytes of overhead beyond its key and value. */
 export function writeRow(writer: ByteWriter, rowKey: RowKey, row: Row): void {
   writer.text(rowKey);
   writer.blob(row);
 }
 
-/** @returns the row; `row` undefined if it fails its checksum. The bytes are the caller's own. */
+/** @returns the key and a copy of the row; `row` is undefined if it fails its checksum. */
 export function readRow(reader: ByteReader): { rowKey: RowKey; row: Row | undefined } {
   const rowKey = reader.text();
   const row = reader.blob();

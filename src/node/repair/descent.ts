@@ -1,6 +1,6 @@
 /**
- * The last comparisons that found rows to differ, with the way that the hash trees showed to them. For people: nothing is
- * decided by it.
+ * Records the latest comparisons that found differing rows, with the path through the Merkle tree that led to
+ * them. Used only for display.
  */
 
 import type { NodeId } from '../../ports/transport.ts';
@@ -18,14 +18,14 @@ interface Descent {
 
 export class Descents {
   readonly #partitionCount: number;
-  /** The newest first. */
+  /** Newest first. */
   #kept: readonly Descent[] = [];
 
   constructor(partitionCount: number) {
     this.#partitionCount = partitionCount;
   }
 
-  /** A comparison ended. @param at monotonic milliseconds */
+  /** Records a finished comparison. @param at monotonic milliseconds */
   note(peer: NodeId, outcome: PartitionOutcome, at: number): void {
     if (outcome.differing === 0 || outcome.descent === undefined) return;
     this.#kept = [{ peer, outcome, at }, ...this.#kept.slice(0, keptMax - 1)];
@@ -45,7 +45,7 @@ export class Descents {
 
   #levelsOf({ partition, descent }: PartitionOutcome): DescentStatus['levels'] {
     const root = partitionRoot(partition, this.#partitionCount);
-    // By level of the tree: the buckets come first, and levels that are not compared are holes, which `flatMap` passes over.
+    // Indexed by tree level, leaves first. Levels that are not compared are holes, which `flatMap` skips.
     const levels = descent!.flatMap((firsts, level) => [
       {
         of: 2 ** (nodeLevel(root) - level),

@@ -1,9 +1,9 @@
 /**
- * The last steps of a comparison, seen from the asking side: the entries of differing buckets, and then
- * the rows, each in the direction it is needed. See `session.ts`, of which this is a part.
+ * The last steps of a session on the initiator (`session.ts`): comparing the entries of differing buckets,
+ * and then pushing and fetching rows.
  *
- * Rows that are stamped at or before the greater of two horizons, and that only the side with the smaller
- * one holds, are not sent: they were deleted and collected on the other side, and are dropped here too.
+ * A row at or below the higher of the two horizons that only the replica with the lower horizon holds is not
+ * transferred. The other replica has deleted and collected it, so it is deleted here too.
  */
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
@@ -41,9 +41,9 @@ import type { PartitionOutcome, SessionOptions } from './outcome.ts';
 import type { Need } from './ports.ts';
 import { ascending, isInPart, LEAF_COUNT, partitionOfLeaf, type Shortening } from './tree.ts';
 
-/** Short key hashes asked for in one FETCH. */
+/** Maximum short key hashes per FETCH. */
 const fetchKeysMax = 2048;
-/** A bucket that is too full is compared in so many parts (as a power of two), and each again if need be. */
+/** An oversized bucket is split into 2^partsStep parts, recursively if necessary. */
 const partsStep = 2;
 
 export interface ExchangeOptions {
@@ -52,7 +52,7 @@ export interface ExchangeOptions {
   head(): RepairHead;
   need(): Need;
   outcomeOf(leaf: number): PartitionOutcome;
-  /** The step is over; on to the next, or out. */
+  /** Ends the step, and continues or fails the session. */
   next(error: CodedError | undefined): void;
 }
 
@@ -63,11 +63,11 @@ interface Entry {
   readonly stamp: Stamp;
 }
 
-/** A bucket, or a part of one, as this side holds it. */
+/** The local contents of a bucket or a part of one. */
 interface OwnBucket {
   readonly item: BucketPart;
   readonly entries: Map<number, Entry>;
-  /** Short hashes of keys to be left alone: damaged rows, and two keys with one short hash. */
+  /** Short hashes of keys to skip: damaged rows, and keys whose short hashes collide. */
   readonly skipped: Set<number>;
 }
 
@@ -75,11 +75,11 @@ export class Exchange {
   readonly #options: ExchangeOptions;
   readonly #hash = new RowHash();
   #buckets: BucketPart[] = [];
-  /** Rows the peer lacks or has older. */
+  /** Rows that the peer lacks or holds in an older version. */
   #pushes: RowKey[] = [];
-  /** Short key hashes of rows we lack or have older, by leaf. */
+  /** Short key hashes of rows that this node lacks or holds in an older version, by leaf. */
   #fetches: Map<number, Set<number>> = new Map();
-  /** We hold nothing of a partition: its rows come in bulk, behind this key. */
+  /** The position of a bulk copy, used when this node holds nothing of a partition. */
   #all: FetchAll | undefined = undefined;
 
   constructor(options: ExchangeOptions) {
@@ -90,7 +90,7 @@ export class Exchange {
     return this.#pushes.length > 0 || this.#fetches.size > 0 || this.#all !== undefined;
   }
 
-  /** Fetches all rows of a partition: whatever is held here, it has to be compared afterwards. */
+  /** Starts a bulk copy of a partition. The partition must still be compared afterwards. */
   addAll(partition: number): void {
     this.#all = { partition, after: '' };
   }
@@ -117,7 +117,10 @@ export class Exchange {
     this.#collect(this.#buckets.splice(0, BUCKETS_MAX));
   }
 
-  /** Reads our own entries of some buckets; if they are too many, of fewer buckets, or of parts of one. */
+  /**
+   * Reads the local entries of some buckets. If there are too many, retries with fewer buckets or with parts
+   * of one.
+   */
   #collect(items: readonly BucketPart[]): void {
     const { session, short, next } = this.#options;
     const owns: OwnBucket[] = items.map((item) => ({ item, entries: new Map(), skipped: new Set() }));
@@ -187,7 +190,8 @@ export class Exchange {
       REPAIR_ENTRIES,
       (writer) => {
         if (session.wide) {
-          // Who only gives need not hold all there is: nothing was deleted because it is not in our list.
+          // A node that only pushes orphaned rows may lack some, so it sends horizon 0: the peer must not
+          // infer deletions from its list.
           const { horizonOurs } = this.#options.outcomeOf(owns[0]!.item.leaf);
           writer.u48(session.gives === true ? 0 : horizonOurs);
         }
@@ -213,7 +217,7 @@ export class Exchange {
     );
   }
 
-  /** Files what the peer said about a bucket: which rows go which way. */
+  /** Processes the peer's diff of a bucket, and queues the rows to push, fetch or delete. */
   #file(item: BucketPart, entries: readonly Entry[], answer: BucketAnswer): void {
     const { leaf } = item;
     if (answer.split) {
@@ -233,7 +237,8 @@ export class Exchange {
       const own = entries[index]!;
       const order = compareStamps(own.stamp, stamp);
       if (isMade(own.stamp) || isMade(stamp)) {
-        // Siblings: each side may know what the other does not. Theirs first, then ours as it is then.
+        // With siblings, each side may have versions that the other lacks. Fetch theirs first, then push the
+        // merged row.
         this.#fetch(outcome, leaf, own.key, stampTime(stamp));
         this.#push(outcome, own.rowKey, stampTime(own.stamp));
       } else if (order > 0) this.#push(outcome, own.rowKey, stampTime(own.stamp));
@@ -241,7 +246,8 @@ export class Exchange {
     }
     for (const { key, time } of answer.only) this.#fetch(outcome, leaf, key, time);
     const lost = answer.dropped + answer.unresolved + answer.damaged;
-    // Who gives away what it holds waits until their copy was mended: perhaps only ours is whole.
+    // A node that pushes orphaned rows waits until the replica's copy is repaired, since its own may be the
+    // only intact one.
     if (this.#options.session.gives === true) outcome.unresolved += answer.damaged;
     else outcome.damaged += answer.damaged;
     outcome.rowsDropped += answer.dropped;
@@ -321,7 +327,7 @@ export class Exchange {
     for (const { rowKey, row } of rows) {
       if (row === undefined) continue;
       left++;
-      // What is not taken is found by the comparison that follows.
+      // The comparison that follows finds any rows that are rejected.
       local.take(peer, rowKey, row, source, (error) => stored(error === undefined ? 1 : 0));
     }
     stored(0);
@@ -373,7 +379,7 @@ export class Exchange {
       if (outcome !== undefined && error === undefined) outcome.rowsTaken++;
       else if (outcome !== undefined) outcome.unresolved++;
       if (--left > 0) return;
-      // What did not fit is asked for again; what is not there any more is not.
+      // Request the rows that did not fit again, but not those that no longer exist.
       if (more && met) for (const [leaf, keys] of asked) if (keys.size > 0) this.#fetches.set(leaf, keys);
       next(undefined);
     };
@@ -404,7 +410,7 @@ export class Exchange {
     let bytes = 0;
     let taken = 0;
     for (const rowKey of this.#pushes) {
-      // As it is now: it may be newer than when it was compared. A damaged row is never sent.
+      // Send the current row, which may be newer than the compared one. A damaged row is never sent.
       const row = session.local.rowOf(rowKey);
       const size = rowKey.length + (row?.length ?? 0);
       if (bytes > 0 && bytes + size > session.local.messageBytesMax) break;
@@ -455,11 +461,11 @@ export class Exchange {
     const outcome = this.#options.outcomeOf(rowKeySlot(rows[0]!.rowKey) * 16);
     outcome.rowsSent += rows.length;
     for (const { rowKey, row } of rows) outcome.rowBytesSent += rowKey.length + row.length;
-    // Which of them were refused is not told: none of these partitions is done.
+    // The reply does not say which rows were rejected, so none of these partitions counts as complete.
     if (refused > 0 && outcome.partition === partition) outcome.unresolved += refused;
   }
 
-  /** Tells the peer that it was compared wholly with us and may take over our horizon. */
+  /** Notifies the peer that the whole partition was compared, so that it may adopt our horizon. */
   settle(partition: number, horizon: number, token: number, done: (settled: boolean) => void): void {
     this.#call(
       REPAIR_PUSH,

@@ -1,9 +1,9 @@
 /**
- * Orphan marks: in which partitions rows may lie here that belong to others.
+ * Tracks the partitions in which this node may hold orphaned rows.
  *
- * Storing a row of such a partition marks it; for the partitions that belong here, which is nearly all, that costs one
- * look at a list. The marks are not kept on disk: after a start, and when storage has found damage, every partition
- * that is not held here is looked at once (`src/node/rebalancing/orphaned-rows.ts`).
+ * Storing a row of a foreign partition marks that partition. For the node's own partitions, the usual case,
+ * this costs one array lookup. Marks are not persisted: after a start, or after storage finds damage, every
+ * foreign partition is probed once (`src/node/rebalancing/orphaned-rows.ts`).
  */
 
 import { SLOT_COUNT } from '../../ring/slots.ts';
@@ -11,23 +11,26 @@ import { SLOT_COUNT } from '../../ring/slots.ts';
 export class OrphanMarks {
   readonly #isHeld: Uint8Array;
   readonly #shift: number;
-  /** Rows that were stored in a partition that is not held here, since start, modulo 2^32. */
+  /** Rows stored in each foreign partition since startup, modulo 2^32. */
   readonly #arrivals: Uint32Array;
   readonly #marked: Set<number> = new Set();
 
-  /** @param partitionCount a power of two; until `hold` is called all partitions count as held */
+  /**
+   * @param partitionCount a power of two; all partitions count as replicated here until `setOwnership` is
+   *   called
+   */
   constructor(partitionCount: number) {
     this.#isHeld = new Uint8Array(partitionCount).fill(1);
     this.#shift = Math.log2(SLOT_COUNT / partitionCount);
     this.#arrivals = new Uint32Array(partitionCount);
   }
 
-  /** Partitions that may hold such rows. */
+  /** Partitions that may hold orphaned rows. */
   get marked(): ReadonlySet<number> {
     return this.#marked;
   }
 
-  /** Other partitions are to be held here: those that no longer are may hold rows. */
+  /** Updates which partitions this node replicates, and marks those that it no longer does. */
   hold(isHolder: (partition: number) => boolean): void {
     for (let partition = 0; partition < this.#isHeld.length; partition++) {
       const isHeld = isHolder(partition) ? 1 : 0;
@@ -38,7 +41,7 @@ export class OrphanMarks {
     }
   }
 
-  /** A row of the slot is handed to storage. On the path of a write. */
+  /** Records that a row of the slot is being stored. This is on the write path. */
   stored(slot: number): void {
     const partition = slot >> this.#shift;
     if (this.#isHeld[partition] === 1) return;
@@ -46,18 +49,20 @@ export class OrphanMarks {
     this.#marked.add(partition);
   }
 
-  /** Storage may show rows that it did not: a damaged block may have said that they are dropped. */
+  /**
+   * Marks all foreign partitions. Deleted rows may have reappeared if a damaged block held their deletions.
+   */
   storageReopened(): void {
     for (let partition = 0; partition < this.#isHeld.length; partition++)
       this.stored(partition << this.#shift);
   }
 
-  /** Changes with each row that is stored in a partition that is not held here. */
+  /** Returns a counter that changes with each row stored in a foreign partition. */
   arrivals(partition: number): number {
     return this.#arrivals[partition]!;
   }
 
-  /** Nothing was found in a partition. */
+  /** Unmarks a partition that was found empty. */
   clear(partition: number): void {
     this.#marked.delete(partition);
   }

@@ -1,6 +1,4 @@
-/**
- * What a comparison is given, and what it gives back: shared by the parts of the asking side.
- */
+/** The options and results of an anti-entropy session, shared by the initiator's modules. */
 
 import type { NodeId } from '../../ports/transport.ts';
 import type { LocalRows, RepairCall } from './ports.ts';
@@ -8,55 +6,58 @@ import type { LocalRows, RepairCall } from './ports.ts';
 export interface SessionOptions {
   readonly self: NodeId;
   readonly peer: NodeId;
-  /** Ascending; a wide session takes one. */
+  /** In ascending order. A wide session takes exactly one. */
   readonly partitions: readonly number[];
   readonly wide: boolean;
   readonly urgent: boolean;
   readonly rescan: boolean;
   /**
-   * We hold rows that belong to others: they are given what they lack, and nothing is taken. Since we need not hold
-   * all there is, they delete nothing because we lack it, and no horizon is taken over. Only in a wide session.
+   * Only pushes orphaned rows to a replica, and fetches nothing. This node may lack rows, so the peer infers
+   * no deletions and no horizon is adopted. Wide sessions only.
    */
   readonly gives?: boolean;
   /**
-   * Owners change, and this side is to hold all rows: they are fetched at the pace of moves, and in bulk if it holds
-   * none yet. Only in a wide session.
+   * The session is part of rebalancing: rows are fetched at the rebalancing rate, and in bulk if this node
+   * has none yet. Wide sessions only.
    */
   readonly moves?: boolean;
-  /** 16 bits, another one each round. */
+  /** 16 bits, different in each session. */
   readonly salt: number;
-  /** A look at our own storage is given up after this, milliseconds. */
+  /** Timeout for a scan of local storage, in milliseconds. */
   readonly lookWithinMs: number;
   readonly local: LocalRows;
   readonly call: RepairCall;
 }
 
-/** What became of one partition. */
+/** The result for one partition. */
 export interface PartitionOutcome {
   readonly partition: number;
-  /** Whether the peer answered about it at all. */
+  /** True if the peer replied about this partition. */
   compared: boolean;
-  /** Both held the same, horizons included. */
+  /** Both replicas had the same rows and horizon. */
   equal: boolean;
   horizonOurs: number;
   horizonTheirs: number;
-  /** Rows found different, those dropped included. */
+  /** Rows that differed, including those deleted. */
   differing: number;
-  /** Differences left as they are: to be looked at in another round. */
+  /** Differences left for a later session. */
   unresolved: number;
-  /** Rows that fail their checksum on either side: they are mended by other means. */
+  /** Rows that fail their checksum on either side. Row repair handles them. */
   damaged: number;
-  /** Least stamp time of the winners among the differing rows; Infinity for none, 0 if one is not known. */
+  /**
+   * The lowest timestamp time among the winning versions of differing rows; Infinity for none, 0 if one is
+   * unknown.
+   */
   oldestDifferenceTime: number;
-  /** Least stamp time of the rows that the peer lacked; Infinity for none. */
+  /** The lowest timestamp time among the rows that the peer lacked; Infinity for none. */
   oldestLackingTime: number;
   rowsSent: number;
   rowsTaken: number;
   rowsDropped: number;
   rowBytesSent: number;
   rowBytesTaken: number;
-  /** The horizon of the side that was behind was raised to the other's. */
+  /** The lower horizon was raised to the higher one. */
   settled: boolean;
-  /** First leaves of the nodes of the tree that differed, by level, a few of each; left out if none was compared. */
+  /** For each level, the first leaves of a few differing tree nodes. Omitted if none was compared. */
   descent?: number[][];
 }

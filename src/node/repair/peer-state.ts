@@ -1,11 +1,11 @@
 /**
- * The peer book: what this node knows of its agreement with one other member, and what it compares next.
+ * Anti-entropy state for one peer: which shared partitions are in sync, and which to compare next.
  *
- * The partitions shared with the member are compared in rounds; of each pair of replicas the one that comes first in
- * the partition's preference list does it. A round is done in small batches, evenly spread over the interval. Where a
- * difference was found it is compared again soon; and when the member comes back from being away, everything is.
+ * Shared partitions are compared in rounds, initiated by the replica that comes first in the partition's
+ * preference list. A round is split into ranges of partitions, spread evenly over the interval. A partition
+ * that differed is compared again soon, as are all partitions when the peer returns from an outage.
  *
- * Pure: time comes in as an argument, monotonic milliseconds.
+ * The class is deterministic: time is passed in as monotonic milliseconds.
  */
 
 import { murmur3 } from '../../base/murmur3.ts';
@@ -18,15 +18,18 @@ const stateEqual = 1;
 const stateDiffering = 2;
 
 /**
- * Partitions compared in one go: many, so that a message is worth its frame; fewer where partitions are so
- * large that a stretch is not weighed in time.
+ * Maximum partitions per range. Large ranges amortize the messages; the range shrinks if it cannot be hashed
+ * in time.
  */
 const stretchMax = 256;
-/** After a member was away fewer, since much may differ, and others compare the same with it. */
+/**
+ * A smaller limit for unscheduled comparisons: after an outage much may differ, and other replicas compare
+ * with the peer too.
+ */
 const soonMax = 64;
-/** Handfuls of partitions that differ again and again, in the time after which a difference is looked at. */
+/** Batches of repeatedly differing partitions that are compared per `recheckMs`. */
 const laterHandfuls = 8;
-/** After a peer did not take rows, the next look at what differs again and again is so many times as far off. */
+/** After the peer rejects rows, the next deferred comparison waits this many times `recheckMs`. */
 const refusedFactor = 6;
 
 export interface PairCounts {
@@ -37,38 +40,43 @@ export interface PairCounts {
 
 export class PeerBook {
   readonly peer: NodeId;
-  /** Partitions of which both are replicas. */
+  /** Partitions that both nodes replicate. */
   shared: readonly number[] = [];
-  /** Those that this node walks. */
+  /** The shared partitions whose rounds this node initiates. */
   walked: readonly number[] = [];
   readonly #isShared: Uint8Array;
   readonly #self: NodeId;
   readonly #intervalMs: number;
   readonly #states: Uint8Array;
-  /** When a comparison began after which nothing was left different; -Infinity for never. */
+  /** Start time of the last comparison that left no differences; -Infinity for never. */
   readonly #completedAt: Float64Array;
-  /** Stamp time of the oldest row the peer was found to lack and was not given, by partition. */
+  /** By partition, the timestamp time of the oldest row that the peer lacked and has not received. */
   readonly #lacking: Map<number, number> = new Map();
-  /** The round under way: its next partition, its beginning, and whether every stretch went well. */
+  /** The current round: the index of its next partition, its start time, and whether all ranges succeeded. */
   #at = 0;
   #roundAt: number;
   #roundWell = true;
   #stretchOut = false;
-  /** The stretch that is out belongs to a round that was given up. */
+  /** The range in flight belongs to an abandoned round. */
   #stretchStale = false;
   #stretchLength: number = stretchMax;
-  /** Partitions to be looked at soon, and from when on. */
+  /** Partitions to compare soon, and the earliest time. */
   #soon: Set<number> = new Set();
   #soonAt = 0;
-  /** Partitions of which rows were handed over here, that the peer may lack; looked at when no more come. */
+  /**
+   * Partitions that received hints, which the peer may lack too. They are compared once hints stop arriving.
+   */
   readonly #handed: Set<number> = new Set();
   #handedAt = 0;
-  /** Partitions looked at again already: from then on they are looked at when there is time. */
+  /** Partitions already rechecked in this round. Further rechecks are deferred to idle time. */
   readonly #again: Set<number> = new Set();
-  /** Partitions that differed again, as those do that are being written: patiently, and from when on. */
+  /**
+   * Partitions that differed again, typically under continuous writes, and the time of their next
+   * low-priority comparison.
+   */
   readonly #later: Set<number> = new Set();
   #laterAt = 0;
-  /** Beginning of the last round that was completed, and how long it took. */
+  /** Start time and duration of the last completed round. */
   roundBeganAt: number = Number.NEGATIVE_INFINITY;
   roundTookMs = 0;
   rounds = 0;
@@ -102,9 +110,9 @@ export class PeerBook {
   }
 
   /**
-   * Other owners: rounds follow `table` from now on, and walk soon what was not walked before.
-   * @param isPair whether both are to hold a partition, by this table or by another one in force: of those pairs
-   * what is known is kept
+   * Switches to a new partition table. Partitions that this node newly initiates are compared soon.
+   * @param isPair whether both nodes replicate a partition in either table of the epoch; state is kept for
+   *   those
    */
   setTable(table: Table, isPair: (partition: number) => boolean, now: number): void {
     const walkedBefore = this.walked;
@@ -121,7 +129,7 @@ export class PeerBook {
     const known = new Set(walkedBefore);
     const news = this.walked.filter((partition) => !known.has(partition));
     if (news.length === 0 && this.walked.length === walkedBefore.length) return;
-    // A round under way begins anew; one that waits for its time goes on waiting.
+    // A round in progress restarts; one that is not yet due keeps its time.
     if (this.#at > 0) this.#roundAt = now;
     this.#at = 0;
     this.#stretchStale = this.#stretchOut;
@@ -129,7 +137,7 @@ export class PeerBook {
     for (const partition of news) this.#soon.add(partition);
   }
 
-  /** The next stretch of the round, if it is due; `stretchDone` must follow. */
+  /** Returns the round's next range if it is due. `rangeDone` must follow. */
   takeStretch(now: number): readonly number[] {
     const { walked } = this;
     if (this.#stretchOut || walked.length === 0) return [];
@@ -146,13 +154,13 @@ export class PeerBook {
     return stretch;
   }
 
-  /** A stretch of that many partitions took too long, or did not: the next is shorter, or longer. */
+  /** Shrinks the next range if the last one timed out, and otherwise grows it. */
   fitStretch(tooLong: boolean): void {
     const length = tooLong ? this.#stretchLength / 4 : this.#stretchLength * 2;
     this.#stretchLength = Math.max(1, Math.min(stretchMax, Math.floor(length)));
   }
 
-  /** The stretch was compared, all of it or not. */
+  /** Records that the range in flight has finished, successfully or not. */
   stretchDone(well: boolean, now: number): void {
     this.#stretchOut = false;
     if (this.#stretchStale) {
@@ -170,21 +178,24 @@ export class PeerBook {
     this.#roundAt += this.#intervalMs;
   }
 
-  /** How far the round has come, 0 to 1. */
+  /** Progress of the current round, 0 to 1. */
   get progress(): number {
     return this.walked.length === 0 ? 0 : this.#at / this.walked.length;
   }
 
-  /** All walked partitions are to be compared from `at` on: the member is back. */
+  /**
+   * Schedules all partitions that this node initiates for comparison from `at` on, after the peer has
+   * returned.
+   */
   walkSoon(at: number): void {
-    // Not all begin at the same end: what one has handed over the next need not.
+    // Each node starts at a different partition, so that they do not all send the same rows.
     const turn = murmur3(this.#self) % Math.max(1, this.walked.length);
     this.#soon = new Set([...this.walked.slice(turn), ...this.walked.slice(0, turn), ...this.#soon]);
     this.#soonAt = at;
     this.#again.clear();
   }
 
-  /** Partitions that are to be looked at now, out of turn. */
+  /** Returns the partitions that are due for a comparison outside the round. */
   takeSoon(now: number): number[] {
     if (this.#handed.size > 0 && now >= this.#handedAt) {
       if (this.#soon.size === 0) this.#soonAt = now;
@@ -202,8 +213,8 @@ export class PeerBook {
   }
 
   /**
-   * The same for partitions that differed when they were looked at again: they may be written all the time,
-   * or have been mended by others since.
+   * Like `takeSoon`, for partitions that differed again on recheck. They may be written continuously, or have
+   * been repaired by other replicas since.
    */
   takeLater(now: number): number[] {
     if (this.#later.size === 0 || now < this.#laterAt) return [];
@@ -213,14 +224,14 @@ export class PeerBook {
       taken.push(partition);
       this.#later.delete(partition);
     }
-    // Between two handfuls the round goes on.
+    // Let the round continue between batches.
     this.#laterAt = Math.max(this.#laterAt, now + this.againMs / laterHandfuls);
     return taken.sort((a, b) => a - b);
   }
 
   /**
-   * A row of the partition was handed over here by a node that kept it: the peer may lack it, whatever the last
-   * comparison found. Whoever walks the round, this node looks when the handoff is over.
+   * Records that a hint for the partition was delivered here, so the peer may lack the row whatever the last
+   * comparison found. This node compares when the handoff ends, even if the peer initiates the rounds.
    */
   handedOver(partition: number, now: number): void {
     if (this.#isShared[partition] === 0) return;
@@ -229,7 +240,7 @@ export class PeerBook {
     this.#handedAt = now + this.againMs;
   }
 
-  /** How long after a difference the watch looks again, milliseconds. */
+  /** Delay before a differing partition is compared again, in milliseconds. */
   get againMs(): number {
     return Math.min(5000, Math.max(50, this.#intervalMs / 10));
   }
@@ -245,25 +256,25 @@ export class PeerBook {
     this.#soon.add(partition);
   }
 
-  /** Files what a comparison of ours found that began at `beganAt`. */
+  /** Records the result of a comparison that this node began at `beganAt`. */
   record(outcome: PartitionOutcome, failed: boolean, beganAt: number, now: number): void {
     const { partition } = outcome;
     const left = failed || outcome.unresolved > 0 || outcome.damaged > 0;
     if (outcome.oldestLackingTime < Number.POSITIVE_INFINITY && left) {
       this.#lacking.set(partition, outcome.oldestLackingTime);
     } else if (!left) this.#lacking.delete(partition);
-    // A comparison that began before a row was handed over knows nothing of it.
+    // A comparison that began before a hint arrived says nothing about that row.
     if (outcome.equal && !this.#handed.has(partition)) this.#states[partition] = stateEqual;
     else if (outcome.compared && !outcome.equal) this.#states[partition] = stateDiffering;
     if (!left) this.#completedAt[partition] = beganAt;
     if (!outcome.equal && this.#isShared[partition] === 1) this.#lookAgain(partition, now);
-    // Rows that were not taken (a full disk) are not offered all the time.
+    // Back off if the peer rejected rows, as on a full disk.
     if (outcome.unresolved > 0 && outcome.rowsSent > 0) {
       this.#laterAt = Math.max(this.#laterAt, now + refusedFactor * this.againMs);
     }
   }
 
-  /** The peer compared a partition with us: what its question showed. */
+  /** Records the result of a root comparison that the peer initiated. */
   heard(partition: number, equal: boolean, now: number): void {
     this.#states[partition] = equal ? stateEqual : stateDiffering;
     if (!equal) return;
@@ -271,12 +282,12 @@ export class PeerBook {
     this.#completedAt[partition] = now;
   }
 
-  /** When a comparison began that left nothing different; -Infinity for never. */
+  /** Returns the start time of the last comparison that left no differences; -Infinity for never. */
   completedAt(partition: number): number {
     return this.#completedAt[partition] ?? Number.NEGATIVE_INFINITY;
   }
 
-  /** Nothing is known of the peer any more: it has a new disk, or we have. */
+  /** Discards all results, because either node has a new disk. */
   forget(): void {
     this.#states.fill(stateUnknown);
     this.#completedAt.fill(Number.NEGATIVE_INFINITY);
@@ -292,7 +303,7 @@ export class PeerBook {
     return { equal, differing, unknown: this.shared.length - equal - differing };
   }
 
-  /** Stamp time of the oldest row the peer is known to lack; Infinity for none. */
+  /** Returns the timestamp time of the oldest row that the peer is known to lack; Infinity for none. */
   oldestLackingTime(): number {
     let oldest = Number.POSITIVE_INFINITY;
     for (const time of this.#lacking.values()) oldest = Math.min(oldest, time);

@@ -1,6 +1,6 @@
 /**
- * What a comparison needs of the node it runs in: its rows, and a way to ask the peer. The machines on
- * both sides (`session.ts`, `responder.ts`) see nothing else, so that a test runs them over two maps.
+ * The interfaces between anti-entropy and its node: the local rows, and calls to the peer. The initiator
+ * (`session.ts`) and the responder (`responder.ts`) use nothing else, so tests can run them over two maps.
  */
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
@@ -13,32 +13,32 @@ import type { Row, Stamp } from '../../rows/row.ts';
 import type { RepairHead } from '../../wire/repair-messages.ts';
 import type { Throttle } from '../shared/throttle.ts';
 
-/** How fresh and how urgent a look at storage is to be. */
+/** The freshness and priority required of a storage scan. */
 export interface Need {
-  /** Leaves weighed at or after this monotonic time are good enough. */
+  /** Leaves computed at or after this monotonic time are fresh enough. */
   readonly since: number;
-  /** Also leaves that no write touched are weighed anew. */
+  /** Recomputes leaves even if no write has touched them. */
   readonly rescan: boolean;
-  /** Rows must have been read whole, so that damage shows; for other leaves stamps are enough. */
+  /** Leaves must come from a read of whole rows, which detects damage. Otherwise timestamps suffice. */
   readonly whole: boolean;
   readonly urgent: boolean;
-  /** Monotonic time to give up at, with `deadline-exceeded`. */
+  /** Monotonic deadline, after which the scan fails with `deadline-exceeded`. */
   readonly until: number;
 }
 
 /**
- * Told of each row of a bucket; `hash` holds its hashes for the moment of the call. `row` is undefined for
- * one that fails its checksum. The bytes are lent for the moment of the call too.
+ * Called for each row of a bucket. `row` is undefined if it fails its checksum. `hash` and `row` are valid
+ * only during the call.
  */
 export type RowCallback = (leaf: number, hash: RowHash, rowKey: RowKey, row: Row | undefined) => void;
 
-/** A row on its way, with bytes of its own. */
+/** A copy of a row, for transfer. */
 export interface CarriedRow {
   readonly rowKey: RowKey;
   readonly row: Row;
 }
 
-/** `more`: there are rows behind the last one. */
+/** `more` is true if further rows follow the last one. */
 export type PageDone = (error: CodedError | undefined, rows: readonly CarriedRow[], more: boolean) => void;
 
 export type RepairDone = (error: CodedError | undefined) => void;
@@ -46,46 +46,54 @@ export type RepairDone = (error: CodedError | undefined) => void;
 /** The rows of this node. */
 export interface LocalRows {
   readonly partitionCount: number;
-  /** Bytes of rows in one message; a larger row is sent alone. */
+  /** Maximum bytes of rows per message. A larger row is sent alone. */
   readonly messageBytesMax: number;
-  /** What all of it is paid from. */
+  /** The budgets to which all this work is charged. */
   readonly throttle: Throttle;
   /** Monotonic milliseconds. */
   now(): number;
-  /** Whether it is to hold the rows of a partition: else it answers no question about it. */
+  /** Returns true if this node replicates the partition. It rejects requests about other partitions. */
   isReplica(partition: number): boolean;
   horizonOf(partition: number): number;
-  /** Sees to it that the leaves of the slots (ascending, as `slotsOfNodes` gives them) are fresh. */
+  /** Recomputes the stale leaves of the slots, which must be ascending, as `slotsOfNodes` returns them. */
   refresh(slots: readonly SlotRange[], need: Need, done: RepairDone): void;
-  /** Visits all rows of the leaves (ascending) that are not gone. */
+  /** Visits all rows of the leaves (ascending), except flushed and collected ones. */
   collect(leaves: readonly number[], need: Need, visit: RowCallback, done: RepairDone): void;
   /**
-   * Copies rows of a partition behind `after` (empty: from its first on), in the order of their keys, as many as
-   * `bytesMax` holds and at least one if there is any; but those that are gone or damaged.
+   * Copies a partition's rows after the key `after` (empty for the start), in key order, up to `bytesMax` but
+   * at least one. Skips flushed, collected and damaged rows.
    */
   page(partition: number, after: RowKey, bytesMax: number, urgent: boolean, done: PageDone): void;
-  /** Sum over leaves; see `HashForest`. */
+  /** Returns the sum of a range of leaves; see `HashForest`. */
   sum(first: number, count: number): NodeHash;
-  /** The row to send for a key: intact, and not gone; else undefined. A view. */
+  /**
+   * Returns a view of the row to send for a key, or undefined if it is missing, flushed, collected or
+   * damaged.
+   */
   rowOf(rowKey: RowKey): Row | undefined;
   /**
-   * Merges a row from a peer; `source` as in `Replica.merge`. `done` is told when what is held afterwards is
-   * durable. The bytes are kept: they must not change.
+   * Merges a row from a peer, with `source` as in `Replica.merge`. Calls `done` when the result is durable.
+   * The row's bytes are retained and must not change.
    */
   take(peer: NodeId, rowKey: RowKey, row: Row, source: 'sync' | 'request', done: RepairDone): void;
-  /** Deletes rows that were deleted elsewhere. @returns how many, and whether that is all of them. */
+  /** Deletes rows that were deleted and collected elsewhere. @returns how many were deleted. */
   drop(entries: readonly { key: RowKey; stamp: Stamp }[]): number;
   raiseHorizon(partition: number, time: number, done: RepairDone): void;
-  /** Takes no late rows from before `time` any more: the peer's horizon is that far. @returns whether that is new. */
+  /**
+   * Raises the fence to the peer's horizon `time`, so that late rows are rejected. @returns true if the fence
+   * rose.
+   */
   raiseFence(partition: number, time: number): boolean;
   /**
-   * Changes when a row of the partition was taken from anybody but `peer`: what a comparison with `peer`
-   * proved may then hold no more.
+   * Returns a token that changes whenever the partition receives a row from a node other than `peer`, which
+   * may invalidate a comparison with `peer`.
    */
   token(partition: number, peer: NodeId): number;
 }
 
-/** Asks the peer. `write` appends the body; `done` is given a reader of the body of an answer that is well. */
+/**
+ * Sends a request to the peer. `write` appends its body, and `done` receives the body of a successful reply.
+ */
 export type RepairCall = (
   type: number,
   head: RepairHead,

@@ -1,6 +1,6 @@
 /**
- * Calls of anti-entropy: the questions this node asked and has no answer to, and the door where it answers
- * those of others. Bodies are blobs, so that an answer nobody waits for any more is passed over.
+ * Anti-entropy's request/reply layer: tracks this node's outstanding calls and dispatches peers' requests to
+ * the responder. Bodies are length-prefixed, so that a reply that is no longer awaited can be skipped.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -21,12 +21,12 @@ import type { NodeContext } from '../shared/context.ts';
 import type { RepairCall } from './ports.ts';
 import type { Responder } from './responder.ts';
 
-/** Beside the time the peer may take, an answer is given this long, milliseconds. */
+/** Time allowed for a reply in addition to the peer's scan timeout, in milliseconds. */
 const answerMs = 2000;
 const rootsMs = 3000;
-/** What no question goes by. */
+/** An id that no call uses. It marks REPAIR_MISSED. */
 const missedId = 0;
-/** Type, id and length before a body. */
+/** Size of the type, id and length that precede a body. */
 const headBytes = 9;
 
 interface Call {
@@ -42,10 +42,10 @@ export class RepairCalls {
   readonly #lookWithinMs: number;
   readonly #calls: Map<number, Call> = new Map();
   #id: number;
-  /** Bytes of all messages, both directions, since start. */
+  /** Bytes of all messages in both directions since startup. */
   bytes = 0;
 
-  /** @param firstId random, so that an answer to an earlier run of this node meets no call of this one */
+  /** @param firstId random, so that a reply to an earlier run matches no call of this one */
   constructor(context: NodeContext, responder: Responder, firstId: number, lookWithinMs: number) {
     this.#context = context;
     this.#responder = responder;
@@ -53,7 +53,10 @@ export class RepairCalls {
     this.#lookWithinMs = lookWithinMs;
   }
 
-  /** What a session asks its peer with. @param count told of the bytes of each message, both directions */
+  /**
+   * Returns the function with which a session calls its peer. @param count receives the size of each request
+   * and reply
+   */
   caller(peer: NodeId, count: (bytes: number) => void): RepairCall {
     return (type, head, write, done) => {
       const link = this.#context.links.get(peer);
@@ -81,7 +84,7 @@ export class RepairCalls {
     };
   }
 
-  /** Gives up calls whose time is over. */
+  /** Fails calls that have timed out. */
   tick(now: number): void {
     for (const [id, call] of this.#calls) {
       if (now < call.until) continue;
@@ -91,8 +94,8 @@ export class RepairCalls {
   }
 
   /**
-   * Frames of a peer were lost on their way to us: answers perhaps, so we wait for none; and questions perhaps,
-   * which only we can know of.
+   * Handles lost frames from a peer. They may have held replies, so all calls to it fail. They may also have
+   * held its requests, which only this node can detect, so it is notified.
    */
   framesLost(link: Link): void {
     this.peerLost(link);
@@ -104,7 +107,7 @@ export class RepairCalls {
     writer.blobEnd(at);
   }
 
-  /** Nothing that was asked is answered any more. @param error left out if questions or answers may be lost */
+  /** Fails all outstanding calls to a peer. @param error defaults to the error for lost messages */
   peerLost(link: Link, error?: CodedError): void {
     for (const [id, call] of this.#calls) {
       if (call.link !== link) continue;
@@ -113,7 +116,7 @@ export class RepairCalls {
     }
   }
 
-  /** Takes a question or an answer. @throws CodedError `protocol` for one that makes no sense */
+  /** Handles a request or a reply. @throws CodedError `protocol` if it is malformed */
   message(link: Link, type: number, id: number, reader: ByteReader): void {
     const body = reader.blobReader();
     this.bytes += body.remaining + headBytes;
@@ -141,7 +144,7 @@ export class RepairCalls {
       return;
     }
     const call = this.#calls.get(id);
-    // Nobody waits for it any more.
+    // The call has already ended.
     if (call === undefined || call.link !== link) return;
     this.#calls.delete(id);
     call.count(body.remaining + headBytes);
@@ -162,7 +165,7 @@ function lostError(): CodedError {
   return new CodedError('unavailable', 'none', 'a question or its answer may be lost');
 }
 
-/** The pair that was to be compared is none, or is none any more. */
+/** The error for a partition that the two nodes do not share, or no longer share. */
 export function strangeError(partition: number, peer: NodeId): CodedError {
   return new CodedError('invalid', 'none', `partition ${partition} is not shared with ${peer}`);
 }

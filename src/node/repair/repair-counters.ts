@@ -1,6 +1,4 @@
-/**
- * The counters of anti-entropy: what this node's comparisons did since start, and how it is told to operators.
- */
+/** Anti-entropy counters since startup, and the statistics and status derived from them. */
 
 import type { RepairFigures } from '../api/repair-demand.ts';
 import type { RepairStatus } from '../api/status.ts';
@@ -9,18 +7,18 @@ import type { PartitionOutcome } from './outcome.ts';
 import type { PeerBook } from './peer-state.ts';
 import type { ResponderFigures } from './responder.ts';
 
-/** The share of time is told over the last so many milliseconds. */
+/** The window over which the time share is measured, in milliseconds. */
 const shareWindowMs = 10_000;
 
-/** What goes into the figures beside the tally. */
+/** The inputs of the statistics other than the counters. */
 export interface RepairSources {
   readonly books: readonly PeerBook[];
-  /** What was done for the comparisons of others. */
+  /** Work done as a responder. */
   readonly answered: ResponderFigures;
   /** Bytes of all messages. */
   readonly bytes: number;
   readonly rows: { readonly rowsRead: number; readonly spentMs: number };
-  /** Sessions under way. */
+  /** Sessions in progress. */
   readonly sessions: number;
 }
 
@@ -29,12 +27,12 @@ export class RepairCounters {
   #rowsTaken = 0;
   #rowsDropped = 0;
   #rowBytes = 0;
-  /** What was spent when the window began. */
+  /** The window's start time, and the total time spent by then. */
   #windowAt = 0;
   #windowSpentMs = 0;
   /** Sessions that ended with an error. */
   failures = 0;
-  /** Share of the time that comparisons took lately, 0 to 1. */
+  /** Recent share of time spent on anti-entropy, 0 to 1. */
   share = 0;
   readonly descents: Descents;
 
@@ -42,7 +40,7 @@ export class RepairCounters {
     this.descents = descents;
   }
 
-  /** A session ended: what became of one of its partitions. */
+  /** Counts one partition's result from a finished session. */
   count(outcome: PartitionOutcome): void {
     this.#rowsSent += outcome.rowsSent;
     this.#rowsTaken += outcome.rowsTaken;
@@ -50,7 +48,7 @@ export class RepairCounters {
     this.#rowBytes += outcome.rowBytesSent + outcome.rowBytesTaken;
   }
 
-  /** Time passes. `spentMs` is what comparisons took since start. */
+  /** Updates `share`. `spentMs` is the total time spent since startup. */
   pass(now: number, spentMs: number): void {
     if (now - this.#windowAt < shareWindowMs) return;
     this.share = (spentMs - this.#windowSpentMs) / (now - this.#windowAt);
@@ -76,7 +74,6 @@ export class RepairCounters {
   }
 }
 
-/** @param tally of the same node */
 export function repairStatus(
   books: readonly PeerBook[],
   figures: RepairFigures,
@@ -95,7 +92,7 @@ export function repairStatus(
     differing += counts.differing;
     if (book.walked.length === 0) continue;
     progress = Math.min(progress, book.progress);
-    // From its beginning: what was written before that was compared.
+    // Measured from the round's start, since it covers everything written before then.
     if (book.roundBeganAt === Number.NEGATIVE_INFINITY) roundAgeMs = null;
     else if (roundAgeMs !== null) roundAgeMs = Math.max(roundAgeMs, now - book.roundBeganAt);
   }

@@ -1,14 +1,14 @@
 /**
- * The repair handler: anti-entropy of this node. It says what is compared with whom and when, gives the other parts
- * of `src/node/repair/` storage, frames and time, and keeps the figures.
+ * The anti-entropy handler. It schedules sessions, connects the rest of `src/node/repair/` to storage, the
+ * network and the clock, and keeps statistics.
  *
- * For each member `peer-state.ts` lists what is shared with it; when a batch of a round is due, or somebody asks, a
- * session compares it, a few at a time; questions of other nodes' sessions are answered by `responder.ts`, which
- * remembers nothing. The time all of it takes is bounded by `repairShareMax` (`repair-rows.ts`).
+ * `peer-state.ts` tracks the partitions shared with each member. A session starts when a range of a round is
+ * due or on request, a few at a time. The stateless `responder.ts` answers other nodes' sessions.
+ * `repairShareMax` limits the time that all of this takes (`repair-rows.ts`).
  *
- * For other handlers: `compare` is a comparison of one partition with one peer by full hashes (horizons,
- * rebuild, moves), `give` one for rows that belong to others, `request` repair on demand. Rounds walk the table
- * that reads follow; while owners change, any two that are to hold a partition by either table may be compared.
+ * Other handlers use `compare` for a wide session of one partition with one peer (horizons, rebuild,
+ * rebalancing), `pushTo` for orphaned rows, and `request` for on-demand repair. Rounds follow the read table.
+ * During a topology change, any two replicas of a partition in either table may be compared.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -40,20 +40,23 @@ import { Responder } from './responder.ts';
 import { Session } from './session.ts';
 import { nodeFirst, nodeLevel, partitionRoot, slotsOfNode } from './tree.ts';
 
-/** Sessions under way at once, and with one peer. */
+/** Maximum concurrent sessions, in total and per peer. */
 const sessionsMax = 8;
 const sessionsPeerMax = 4;
-/** Sessions that fetch what moves here are counted apart: most of their time they wait. */
+/** Rebalancing sessions have separate limits, since they spend most of their time waiting. */
 const movesMax = 24;
 const movesPeerMax = 12;
-/** Partitions of a demand compared in one session. */
+/** Maximum partitions per session of an on-demand repair. */
 const demandStretchMax = 16;
-/** Comparisons that wait, with one peer. */
+/** Maximum queued comparisons per peer. */
 const waitingMax = 65_536;
-/** A session may look at storage for so many intervals, within bounds. */
+/** The scan timeout is this many repair intervals, within the bounds below. */
 const lookIntervals = 4;
 const [lookMinMs, lookMaxMs] = [1000, 30_000];
-/** A member that was away for longer, milliseconds, may have been started anew: it is compared with soon after. */
+/**
+ * A member that was unavailable for longer may have restarted, so it is compared soon after it returns.
+ * Milliseconds.
+ */
 const awayMs = 500;
 
 export interface RepairHandlerOptions {
@@ -61,7 +64,7 @@ export interface RepairHandlerOptions {
   readonly storage: Storage;
   readonly forest: HashForest;
   readonly random: Random;
-  /** A row that fails its checksum was met. */
+  /** Called for a row that fails its checksum. */
   readonly damaged: (rowKey: RowKey) => void;
 }
 
@@ -76,12 +79,12 @@ export class RepairHandler implements FamilyHandler {
   readonly #peers: Map<NodeId, PeerWork> = new Map();
   readonly #calls: RepairCalls;
   readonly #sessions: Set<Outgoing> = new Set();
-  /** Those of them that fetch what moves here. */
+  /** Number of rebalancing sessions among them. */
   #moving = 0;
   readonly #tally: RepairCounters;
   readonly #wideUnderway: Set<number> = new Set();
   readonly #lookWithinMs: number;
-  /** Sessions begin once the node is open. */
+  /** Sessions start only once the node has started. */
   open = false;
 
   constructor(options: RepairHandlerOptions) {
@@ -103,7 +106,7 @@ export class RepairHandler implements FamilyHandler {
     for (const { member } of context.links.all()) this.#meet(member.id);
   }
 
-  /** A member is there to be compared with. */
+  /** Adds a member to compare with. */
   #meet(id: NodeId): void {
     const { self, limits, now } = this.#context;
     const { repairIntervalMs } = limits;
@@ -117,16 +120,16 @@ export class RepairHandler implements FamilyHandler {
     return this.#context.topology.read;
   }
 
-  /** No comparison is under way, and nothing is read for one of a peer's. */
+  /** True if no session is in progress and no scan is running for a peer. */
   get isQuiet(): boolean {
     return this.#sessions.size === 0 && this.#rows.isQuiet;
   }
 
-  // What neighbours ask for.
+  // The interface for other handlers.
 
   /**
-   * Compares one partition with one peer by full hashes, exchanges what differs, and settles the horizon of
-   * the side that is behind. `done` is called once; an error means that something was left different.
+   * Compares one partition with one peer in a wide session, exchanges the differences, and raises the lower
+   * horizon. Calls `done` once; an error means that differences remain.
    */
   compare(partition: number, peer: NodeId, done: CompareDone, how: CompareHow = noHow): void {
     const handler = this.#peers.get(peer);
@@ -138,9 +141,9 @@ export class RepairHandler implements FamilyHandler {
   }
 
   /**
-   * Hands an owner what it lacks, or has older, of a partition of which this node is no owner any more. Nothing is
-   * taken, and nobody's horizon rises. Without an error the owner holds, durably, every row as it is held here,
-   * or a later one, or knows that it was deleted; damaged rows of ours are left out.
+   * Pushes the orphaned rows of a partition to one of its replicas. Nothing is fetched and no horizon rises.
+   * On success, the replica durably holds every local row, a newer version, or knowledge of its deletion.
+   * Damaged local rows are skipped.
    */
   give(partition: number, owner: NodeId, done: CompareDone): void {
     this.compare(partition, owner, done, { gives: true });
@@ -152,8 +155,8 @@ export class RepairHandler implements FamilyHandler {
   }
 
   /**
-   * Repair on demand: every row is read again, here and at the peers, and what differs is exchanged until all
-   * is equal. `progress` is called now and then, `done` once.
+   * Runs an on-demand repair: rereads every row on both sides, and exchanges differences until the replicas
+   * are equal. Calls `progress` periodically and `done` once.
    */
   request(demand: RepairDemand, progress: (progress: RepairProgress) => void, done: RepairDone): void {
     const run = new RepairRun(this.#context.now(), timestampNow(this.#context), progress, done);
@@ -171,7 +174,7 @@ export class RepairHandler implements FamilyHandler {
     run.begin();
   }
 
-  /** A row that another node kept for this one arrived: the other replicas of its partition may lack it. */
+  /** Records that a hint was delivered to this node. The partition's other replicas may lack the row too. */
   handedOver(slot: number): void {
     const partition = this.#table.partitionOfSlot(slot);
     const now = this.#context.now();
@@ -180,8 +183,8 @@ export class RepairHandler implements FamilyHandler {
   }
 
   /**
-   * The root of a partition's tree as it is known now, and whether it is up to date: for oracles. It is
-   * brought up to date only by a comparison.
+   * Returns a partition's cached Merkle root and whether it is current, for the simulation's oracles. Only a
+   * comparison refreshes it.
    */
   rootOf(partition: number): { readonly a: number; readonly b: number; readonly fresh: boolean } {
     const root = partitionRoot(partition, this.#table.partitionCount);
@@ -214,11 +217,12 @@ export class RepairHandler implements FamilyHandler {
     this.#calls.framesLost(link);
   }
 
-  /** Members and owners changed: what is known of pairs that stay is kept. */
+  /** Follows a topology change, keeping the state of replica pairs that remain. */
   topologyChanged(_before: Topology, topology: Topology): void {
     const { self, links, now } = this.#context;
     for (const outgoing of this.#sessions) {
-      // What this node holds no more it may delete: nobody is to be told by a comparison that it was deleted.
+      // This node may delete the rows of a partition that it lost, and a peer must not mistake that for
+      // client deletions.
       const isLost = outgoing.partitions.some((partition) => !topology.isHolder(partition, self));
       if (isLost || !topology.has(outgoing.peer.book.peer)) outgoing.session.abandon(changedError());
     }
@@ -254,7 +258,8 @@ export class RepairHandler implements FamilyHandler {
     }
     this.#tally.pass(now, this.#rows.spentMs);
     if (this.#context.replica.failure !== undefined) return;
-    // Those that go out together share frames; a partition is compared with one peer at a time: they take turns.
+    // Sessions that start together share frames. Peers go round-robin, since a partition is compared with one
+    // peer at a time.
     for (let more = true; more; ) {
       more = false;
       for (const [id, handler] of this.#peers) {
@@ -263,12 +268,12 @@ export class RepairHandler implements FamilyHandler {
     }
   }
 
-  /** Sends out the session that matters most now, if any. @returns whether another may go with it */
+  /** Starts the peer's highest-priority session, if any. @returns true if another may start with it */
   #sendOut(peer: NodeId, handler: PeerWork, now: number): boolean {
     const task = this.#takeWide(handler);
     if (task !== undefined) {
       this.#wideUnderway.add(task.partition);
-      // Nobody waits for what is only given away.
+      // Pushing orphaned rows is never urgent.
       const urgent = (task.demand !== undefined || task.done !== undefined) && task.how.gives !== true;
       this.#begin(
         peer,
@@ -289,7 +294,7 @@ export class RepairHandler implements FamilyHandler {
     return handler.sessions < sessionsPeerMax && this.#sessions.size - this.#moving < sessionsMax;
   }
 
-  /** Sends out a comparison of many partitions: those of a peer go one after the other. */
+  /** Starts a narrow session of many partitions. Only one runs per peer. */
   #sendMany(peer: NodeId, handler: PeerWork, now: number): void {
     for (const { peer: other, kind } of this.#sessions) if (other === handler && kind !== 'wide') return;
     if (handler.demands.length > 0) {
@@ -322,7 +327,10 @@ export class RepairHandler implements FamilyHandler {
     );
   }
 
-  /** The next partition to be compared by full hashes that is not under way with another peer: rows come once. */
+  /**
+   * Dequeues the next wide session whose partition is not being compared with another peer, so that rows are
+   * fetched only once.
+   */
   #takeWide(handler: PeerWork): WideTask | undefined {
     if (handler.wide.length === 0) return undefined;
     const [mayMove, mayCompare] = [this.#mayBegin(handler, true), this.#mayBegin(handler, false)];
@@ -482,7 +490,9 @@ export class RepairHandler implements FamilyHandler {
     return repairStatus(books, this.figures(), this.#tally, this.#context.now());
   }
 
-  /** Age of the oldest row that a member was found to lack and was not given yet, milliseconds; 0 for none. */
+  /**
+   * Returns the age of the oldest row that a member lacked and has not received, in milliseconds; 0 for none.
+   */
   lagMs(peer: NodeId): number {
     const oldest = this.#peers.get(peer)?.book.oldestLackingTime() ?? Number.POSITIVE_INFINITY;
     const { wall, identity } = this.#context;

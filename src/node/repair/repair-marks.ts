@@ -1,6 +1,6 @@
 /**
- * The one thing a write does for hash trees: it marks the slot of its row (`src/merkle/hash-forest.ts`). The slot of
- * a row that belongs to others is noted too (`orphan-marks.ts`).
+ * A write's only work for the Merkle trees: it marks its slot dirty (`src/merkle/hash-forest.ts`). It also
+ * marks the partition if the row is orphaned (`orphan-marks.ts`).
  */
 
 import type { HashForest } from '../../merkle/hash-forest.ts';

@@ -1,10 +1,10 @@
 /**
- * The rows of this node as comparisons see them: reads storage in pages, keeps the hash forest fresh, and
- * takes in what a peer hands over. It implements `LocalRows`.
+ * Implements `LocalRows` over the node's storage: scans rows in pages, keeps the Merkle leaves fresh, and
+ * merges rows from peers.
  *
- * Jobs wait in two lines, the urgent before the patient; one page is read at a time, and between pages the
- * throttle is asked whether more may be spent. A job works on runs of adjacent slots, and a run once begun is
- * finished before another job's: only one set of scales is in use.
+ * Urgent jobs run before background jobs. One page is read at a time, and the throttle is checked between
+ * pages. A job scans runs of adjacent slots. A run that has begun finishes before any other job's, because
+ * the hash forest has only one accumulator.
  */
 
 import { CodedError } from '../../base/errors.ts';
@@ -28,37 +28,37 @@ import { RowCopier } from './row-copier.ts';
 import { slotsOfNodes } from './tree.ts';
 
 const pageEntries = 512;
-/** Slots of a run, where they hold many rows. Where there are few a run has as many as fill a page or so. */
+/** Slots per run where rows are dense. Where they are sparse, a run grows to fill about a page. */
 const runSlotsMin = 64;
-/** Jobs that wait: where owners change each member may have a dozen sessions with this node. */
+/** Maximum queued jobs. During rebalancing, each member may have a dozen sessions with this node. */
 const jobsMax = 256;
-/** Where the stamp begins in a row. */
+/** The offset of the timestamp in a row. */
 const stampOffset = 2;
-/** What a row costs beside the time we see, for its garbage. Milliseconds. */
+/** Estimated garbage collection cost per row, added to the measured time. Milliseconds. */
 const rowCostMs = 0.0002;
 /**
- * Rows are read anew after so many intervals although no write touched them: disks rot, and what nobody
- * reads would be found damaged only when its last good copy is gone.
+ * Rows are reread after this many intervals even if unchanged. Without this scrubbing, bit rot in unread rows
+ * would go unnoticed until the last good copy was gone.
  */
 const scrubIntervals = 4;
-/** Keys of damaged rows that wait to be mended. */
+/** Maximum keys of damaged rows queued for repair. */
 const damagedMax = 1000;
 
 interface Job {
   readonly slots: readonly SlotRange[];
   readonly need: Need;
-  /** Leaves to visit; undefined for a job that only weighs. */
+  /** Leaves to visit; undefined for a job that only hashes. */
   readonly leaves: ReadonlySet<number> | undefined;
   readonly visit: RowCallback | undefined;
   readonly done: RepairDone;
-  /** The range that is looked at, and the next slot to look at if it lies in there. */
+  /** The index of the current slot range, and the next slot to scan if it lies in that range. */
   range: number;
   slot: number;
 }
 
-/** A stretch of adjacent slots being read. */
+/** A run of adjacent slots being scanned. */
 interface Run {
-  /** Stamps are enough: values are neither handed on nor checked. */
+  /** Only timestamps are needed, so values are neither visited nor verified. */
   readonly headsOnly: boolean;
   readonly job: Job;
   readonly first: number;
@@ -72,7 +72,9 @@ export interface RepairRowsOptions {
   readonly context: NodeContext;
   readonly storage: Storage;
   readonly forest: HashForest;
-  /** Another one each run and node: makes damaged rows differ from everybody else's, and begins tokens. */
+  /**
+   * Random per node and run. It makes damaged rows hash differently on each node, and initializes the tokens.
+   */
   readonly seed: number;
 }
 
@@ -86,11 +88,11 @@ export class RepairRows implements LocalRows {
   readonly #seed: number;
   readonly #hash: RowHash = new RowHash();
   readonly #damaged: Set<RowKey> = new Set();
-  /** The horizons that the leaves were weighed by, and how many changes of the flush marks. */
+  /** The horizons, timestamp offset and flush-mark change count with which the leaves were computed. */
   readonly #horizons: Float64Array;
   #offsetMs = 0;
   #flushes = 0;
-  /** Rows taken from peers, a partition: altogether, and by peer. */
+  /** Rows received per partition, in total and by peer. */
   readonly #taken: Uint32Array;
   readonly #takenFrom: Map<NodeId, Uint32Array> = new Map();
   #jobs: Job[] = [];
@@ -99,7 +101,7 @@ export class RepairRows implements LocalRows {
   #runSlotsMax = runSlotsMin;
   #reading = false;
   #pumping = false;
-  /** Rows read for comparisons, and rows that failed their checksum on the way. */
+  /** Rows read for comparisons, and those of them that failed their checksum. */
   rowsRead = 0;
   rowsDamaged = 0;
 
@@ -122,7 +124,7 @@ export class RepairRows implements LocalRows {
       now: () => this.now(),
     });
     this.#horizons = new Float64Array(this.partitionCount);
-    // Another beginning each run: what was proved in an earlier one is not believed.
+    // Start from a random value, so that tokens of an earlier run do not match.
     this.#taken = new Uint32Array(this.partitionCount).fill(options.seed);
   }
 
@@ -138,7 +140,7 @@ export class RepairRows implements LocalRows {
     return this.#context.topology.isHolder(partition, this.#context.self);
   }
 
-  /** A member is gone: what it handed over is nobody's in particular. */
+  /** Forgets a departed member. Its rows now count as received from any other node. */
   forget(peer: NodeId): void {
     this.#takenFrom.delete(peer);
   }
@@ -151,22 +153,22 @@ export class RepairRows implements LocalRows {
     return this.#forest.sum(first, count);
   }
 
-  /** Milliseconds spent on comparisons since start. */
+  /** Milliseconds spent on comparisons since startup. */
   get spentMs(): number {
     return this.throttle.patient.spent + this.throttle.urgent.spent;
   }
 
-  /** Nothing waits to be read or sent. */
+  /** True if no scan or send is pending. */
   get isQuiet(): boolean {
     return this.#jobs.length === 0 && !this.throttle.hasWaiters;
   }
 
-  /** Whether patient work may be begun. */
+  /** True if background work may start. */
   get isCalm(): boolean {
     return this.#jobs.length === 0 && this.throttle.patient.isOpen;
   }
 
-  /** A row that failed its checksum when it was read, and is to be mended. */
+  /** Dequeues the key of a row that failed its checksum and needs repair. */
   takeDamaged(): RowKey | undefined {
     for (const rowKey of this.#damaged) {
       this.#damaged.delete(rowKey);
@@ -176,7 +178,7 @@ export class RepairRows implements LocalRows {
   }
 
   refresh(slots: readonly SlotRange[], need: Need, done: RepairDone): void {
-    // A row that was taken but is still in a write batch is in no storage and has marked no slot yet.
+    // Wait for pending write batches, whose rows are not in storage and have not marked their slots yet.
     const stored = (): void => this.#refresh(slots, need, done);
     this.#context.replica.notes.whenBatchesWritten({ stored });
   }
@@ -194,13 +196,16 @@ export class RepairRows implements LocalRows {
     this.#add({ slots, need, leaves: new Set(leaves), visit, done, range: 0, slot: 0 });
   }
 
-  /** What must be known of a slot to be enough. */
+  /** Returns the conditions under which a slot's cached leaves may be used. */
   #freshness({ since, rescan, whole }: Need): Freshness {
     const scrubBefore = this.now() - scrubIntervals * this.#context.limits.repairIntervalMs;
     return { since, unmarkedSince: rescan ? Number.POSITIVE_INFINITY : scrubBefore, whole };
   }
 
-  /** What counts as gone depends on flush marks, the timestamp offset and the horizon: where they rose, leaves are out of date. */
+  /**
+   * Marks slots dirty if the flush marks, timestamp offset or horizon rose, since these decide which rows the
+   * leaves include.
+   */
   #followHorizons(slots: readonly SlotRange[]): void {
     const { replica, identity } = this.#context;
     if (replica.flushes.changes !== this.#flushes || identity.offset.ms !== this.#offsetMs) {
@@ -235,7 +240,7 @@ export class RepairRows implements LocalRows {
     this.#pump();
   }
 
-  /** Time passes: goes on with what waits. Call every few milliseconds. */
+  /** Expires overdue jobs and continues the rest. Call it every few milliseconds. */
   tick(now: number): void {
     if (this.isQuiet) return;
     for (const job of this.#jobs.filter(({ need }) => now >= need.until)) {
@@ -244,7 +249,10 @@ export class RepairRows implements LocalRows {
     this.#pump();
   }
 
-  /** Works on as long as budgets and storage allow; a storage that answers at once is no recursion. */
+  /**
+   * Runs jobs as long as the budgets and storage allow. The loop avoids recursion if storage completes
+   * synchronously.
+   */
   #pump(): void {
     if (this.#pumping) return;
     this.#pumping = true;
@@ -262,7 +270,7 @@ export class RepairRows implements LocalRows {
     return true;
   }
 
-  /** The next stretch of slots of a job; undefined, and the job done, if there is none. */
+  /** Begins a job's next run of slots. If there is none, finishes the job and returns undefined. */
   #nextRun(job: Job): Run | undefined {
     const { need } = job;
     const freshness = this.#freshness(need);
@@ -274,9 +282,9 @@ export class RepairRows implements LocalRows {
     const endMax = Math.min(first + this.#runSlotsMax, job.slots[job.range]!.end);
     const forest = this.#forest;
     const end = job.leaves === undefined ? forest.nextFresh({ first, end: endMax }, freshness) : endMax;
-    // Rows that nobody wrote are read to find out whether the disk still has them.
+    // Unchanged rows are read whole, since the purpose of rereading them is to detect damage.
     const headsOnly = job.visit === undefined && !need.whole && !forest.hasUnmarked({ first, end });
-    // Before the rows are read: a write that comes now marks its slot again.
+    // Clear the marks before reading, so that a concurrent write sets them again.
     forest.unmark({ first, end });
     job.slot = end;
     const beganAt = this.now();
@@ -285,7 +293,9 @@ export class RepairRows implements LocalRows {
     return this.#run;
   }
 
-  /** The next slot a job has to look at, in the range it is at then; undefined if there is none. */
+  /**
+   * Advances `job.range` to the job's next slot to scan and returns that slot, or undefined if there is none.
+   */
   #nextWanted(job: Job, freshness: Freshness): number | undefined {
     for (; job.range < job.slots.length; job.range++) {
       const { first, end } = job.slots[job.range]!;
@@ -343,7 +353,7 @@ export class RepairRows implements LocalRows {
     this.#run = undefined;
   }
 
-  /** All rows of the slots before `slot` were met. */
+  /** Completes the leaves of all slots before `slot`. */
   #reach(run: Run, slot: number): void {
     if (run.slot >= slot) return;
     this.#forest.end();
@@ -402,7 +412,7 @@ export class RepairRows implements LocalRows {
       done(new CodedError('clock-offset', 'fail', 'a row is stamped too far ahead of our clock'));
       return;
     }
-    // Nothing is noted of whose siblings came: the peer may show what is on its way to the disk yet.
+    // The siblings do not advance any peer record, since the peer may send rows that are not yet durable.
     observeStamp(context, stamp);
     const partition = this.#table.partitionOfSlot(rowKeySlot(rowKey));
     let from = this.#takenFrom.get(peer);
@@ -413,7 +423,8 @@ export class RepairRows implements LocalRows {
     this.#taken[partition] = this.#taken[partition]! + 1;
     from[partition] = from[partition]! + 1;
     const began = this.now();
-    // A key that is held was not deleted before the horizon, whoever says that it is newer.
+    // A key that is stored here was not deleted below the horizon, so a newer version is accepted from any
+    // source.
     const trusted = source === 'sync' || this.rowOf(rowKey) !== undefined;
     context.replica.merge(rowKey, row, { stored: done }, trusted ? 'sync' : 'request');
     this.throttle.patient.spend(this.now() - began);
@@ -424,7 +435,7 @@ export class RepairRows implements LocalRows {
   }
 
   raiseHorizon(partition: number, time: number, done: RepairDone): void {
-    // No horizon lies in the future: behind such a one every write would be too late.
+    // Reject a horizon in the future, which would make every write a straggler.
     if (time > timestampNow(this.#context)) {
       done(new CodedError('clock-offset', 'none', 'the horizon of a peer lies in the future'));
       return;
@@ -440,7 +451,7 @@ export class RepairRows implements LocalRows {
   }
 
   token(partition: number, peer: NodeId): number {
-    // What reads handed on came from anybody.
+    // Rows that read repair wrote behind the fence may have come from any node.
     const handed = this.#context.replica.horizons.handedBehindFence(partition);
     return (this.#taken[partition]! - (this.#takenFrom.get(peer)?.[partition] ?? 0) + handed) >>> 0;
   }

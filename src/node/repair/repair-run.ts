@@ -1,13 +1,13 @@
 /**
- * Repair on demand: somebody asked for it and watches. One run counts its partitions, each with one peer,
- * until all are equal or have been tried often enough.
+ * Tracks one on-demand repair. It counts pairs of partition and peer until each is equal or has used up its
+ * attempts.
  */
 
 import type { CodedError } from '../../base/errors.ts';
 import type { RepairDone, RepairProgress } from '../api/repair-demand.ts';
 import type { PartitionOutcome } from './outcome.ts';
 
-/** A pair is compared so often at most: under writes it may never be seen equal. */
+/** Maximum comparisons per pair, since a pair under continuous writes may never be equal. */
 const attemptsMax = 5;
 
 export class RepairRun implements RepairProgress {
@@ -29,7 +29,10 @@ export class RepairRun implements RepairProgress {
   #begun = false;
   #ended = false;
 
-  /** @param upTo a timestamp: what was written by then is made equal: later writes may be under way for ever */
+  /**
+   * @param upTo the timestamp time up to which writes must converge; later writes may keep arriving
+   *   indefinitely
+   */
   constructor(now: number, upTo: number, progress: (progress: RepairProgress) => void, done: RepairDone) {
     this.beganAt = now;
     this.#upTo = upTo;
@@ -37,12 +40,12 @@ export class RepairRun implements RepairProgress {
     this.#done = done;
   }
 
-  /** One more pair. */
+  /** Adds a pair. */
   add(): void {
     this.pairs++;
   }
 
-  /** All pairs are known. */
+  /** Called once all pairs have been added. */
   begin(): void {
     this.#begun = true;
     this.#tell();
@@ -52,14 +55,17 @@ export class RepairRun implements RepairProgress {
     return attempt + 1 < attemptsMax;
   }
 
-  /** Whether a pair differed only in what was written since the run began, and nothing is left of that. */
+  /**
+   * Returns true if the pair differed only in writes made since the repair began, and all differences were
+   * resolved.
+   */
   isDone(outcome: PartitionOutcome): boolean {
     const { compared, unresolved, damaged, horizonOurs, horizonTheirs, oldestDifferenceTime } = outcome;
     const isWhole = compared && unresolved === 0 && damaged === 0 && horizonOurs === horizonTheirs;
     return isWhole && outcome.differing > 0 && oldestDifferenceTime > this.#upTo;
   }
 
-  /** A comparison of a pair ended, well or not. */
+  /** Counts a finished comparison, successful or not. */
   exchanged(outcome: PartitionOutcome, bytes: number): void {
     this.rowsDiffering += outcome.differing;
     this.rowsSent += outcome.rowsSent;
@@ -69,13 +75,13 @@ export class RepairRun implements RepairProgress {
     this.bytes += bytes;
   }
 
-  /** A pair is equal. */
+  /** Counts a pair as equal. */
   pairEqual(): void {
     this.equal++;
     this.#tell();
   }
 
-  /** A pair could not be made equal. */
+  /** Counts a pair that could not be synchronized. */
   pairFailed(error: CodedError): void {
     this.failed++;
     this.failure = error.message;
@@ -83,7 +89,7 @@ export class RepairRun implements RepairProgress {
     if (this.#begun) this.#tell();
   }
 
-  /** A plain copy, fit for JSON. */
+  /** Returns a plain copy, suitable for JSON. */
   snapshot(): RepairProgress {
     const { pairs, equal, failed, rowsDiffering, rowsSent, rowsTaken, rowsDropped } = this;
     const { bytes, rowBytes, failure, beganAt } = this;

@@ -1,6 +1,6 @@
 /**
- * What waits at the repair handler and what is under way: comparisons that neighbours asked for, partitions of a
- * repair on demand, sessions that are out.
+ * The repair handler's queued and running work: comparisons that other handlers requested, partitions of
+ * on-demand repairs, and sessions in progress.
  */
 
 import type { CodedError } from '../../base/errors.ts';
@@ -10,13 +10,13 @@ import type { Session } from './session.ts';
 
 export const noHow: CompareHow = {};
 
-/** What a comparison of one partition with one peer found and did. */
+/** The result of comparing one partition with one peer. */
 export interface RepairCompared {
-  /** Both held the same before anything was exchanged, horizons included. */
+  /** Both had the same rows and horizon before anything was exchanged. */
   readonly equal: boolean;
   /** Rows that differed. */
   readonly differing: number;
-  /** Least stamp time of the winners among them; Infinity for none, 0 if it is not known of one. */
+  /** The lowest timestamp time among their winning versions; Infinity for none, 0 if one is unknown. */
   readonly oldestDifferenceTime: number;
   readonly rowsSent: number;
   readonly rowsTaken: number;
@@ -24,16 +24,16 @@ export interface RepairCompared {
   readonly horizonTheirs: number;
 }
 
-/** How a comparison by full hashes is made: see `SessionOptions`. */
+/** The mode of a wide session: see `SessionOptions`. */
 export interface CompareHow {
   readonly gives?: boolean;
   readonly moves?: boolean;
 }
 
-/** With an error `compared`, if it is there, says what was exchanged before it. */
+/** After an error, `compared` (if present) describes what was exchanged before it. */
 export type CompareDone = (error: CodedError | undefined, compared: RepairCompared | undefined) => void;
 
-/** A comparison of one partition by full hashes. */
+/** A queued wide session of one partition. */
 export interface WideTask {
   readonly partition: number;
   readonly done: CompareDone | undefined;
@@ -41,7 +41,7 @@ export interface WideTask {
   readonly how: CompareHow;
 }
 
-/** A partition of a demand, and how often it was compared for it. */
+/** A partition of an on-demand repair, and the number of attempts so far. */
 export interface DemandTask {
   readonly run: RepairRun;
   readonly partition: number;
@@ -52,7 +52,7 @@ export interface PeerWork {
   readonly book: PeerBook;
   readonly wide: WideTask[];
   readonly demands: DemandTask[];
-  /** Sessions under way with it: those of `CompareHow.moves` are counted apart. */
+  /** Sessions in progress with this peer. Rebalancing sessions are counted separately in `moves`. */
   sessions: number;
   moves: number;
   awaySince: number;

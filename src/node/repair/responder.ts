@@ -1,8 +1,9 @@
 /**
- * The answering side of a comparison. It keeps nothing between two questions: each is answered from the
- * leaves and the rows as they are now, so that nothing has to be cleaned up when the asker is gone.
+ * The responder of an anti-entropy session. It is stateless: each request is answered from the current leaves
+ * and rows, so nothing needs cleaning up if the initiator disappears.
  *
- * A body is read whole before anything else happens, because its frame is only lent.
+ * A request's body is decoded completely before any asynchronous work, because its frame is valid only during
+ * the call.
  */
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
@@ -73,15 +74,15 @@ import {
   slotsOfNodes,
 } from './tree.ts';
 
-/** Roots are answered after so long at the latest, those that are there by then, milliseconds. */
+/** Deadline for hashing roots, in milliseconds. The reply contains those that are ready by then. */
 const rootsWithinMs = 3000;
 
-/** Sends an answer, now or later; `write` appends its body. */
+/** Sends a reply, now or later. `write` appends its body. */
 export type RepairAnswer = (type: number, status: number, write?: (writer: ByteWriter) => void) => void;
 
 export type ComparedByPeer = (peer: NodeId, partition: number, equal: boolean) => void;
 
-/** What the answering side did, for figures. */
+/** The responder's counters. */
 export interface ResponderFigures {
   rowsSent: number;
   rowsTaken: number;
@@ -103,8 +104,8 @@ export class Responder {
   readonly #compared: ComparedByPeer;
 
   /**
-   * @param lookWithinMs a look at storage is given up after this, milliseconds
-   * @param compared told of each partition that a peer asked about
+   * @param scanTimeoutMs timeout for a storage scan, in milliseconds
+   * @param compared called for each partition whose root a peer compared
    */
   constructor(local: LocalRows, lookWithinMs: number, compared: ComparedByPeer) {
     this.#local = local;
@@ -112,7 +113,7 @@ export class Responder {
     this.#compared = compared;
   }
 
-  /** Takes a question. @throws CodedError `protocol` for one that makes no sense. */
+  /** Handles a request. @throws CodedError `protocol` if it is malformed. */
   ask(peer: NodeId, type: number, reader: ByteReader, answer: RepairAnswer): void {
     const head = readRepairHead(reader);
     switch (type) {
@@ -147,7 +148,7 @@ export class Responder {
     const asked = readAskedRoots(reader, head.wide, this.#local.partitionCount);
     for (const { partition, horizon } of asked) {
       if (horizon <= this.#local.horizonOf(partition)) continue;
-      // A late request may have slipped in since we began to weigh.
+      // The fence rose, and a late write may have arrived since hashing began, so take a new baseline.
       if (this.#local.raiseFence(partition, horizon)) footing = undefined;
     }
     const [first] = asked;
@@ -155,7 +156,8 @@ export class Responder {
       this.#weighRoots(peer, head, asked, footing, answer);
       return;
     }
-    // Read before the write batches are done: a row that is counted already lies in storage when weighing begins.
+    // Read the token before waiting for the write batches, so that every row it counts is in storage when
+    // hashing begins.
     const token = this.#local.token(first.partition, peer);
     this.#local.refresh([], this.#need(head), () => {
       this.#weighRoots(peer, head, asked, { token, since: this.#local.now() }, answer);
@@ -185,7 +187,8 @@ export class Responder {
         }
         return;
       }
-      // What was weighed in time is answered; the rest is asked about again, and goes on where it was.
+      // Reply with the roots hashed in time. The initiator requests the rest again, and hashing resumes where
+      // it stopped.
       if (error !== undefined && error.code !== 'deadline-exceeded')
         refuse(answer, REPAIR_ROOTS_REPLY, error);
       else this.#answerRoots(peer, head, asked.slice(0, done), footing, answer);
@@ -226,8 +229,8 @@ export class Responder {
   }
 
   /**
-   * Whether this node is to hold what lies at a leaf. Of other rows it may have deleted some because their owners
-   * hold them: by comparing with them nobody would learn what was deleted by a client.
+   * Returns true if this node replicates the leaf's partition. It may have deleted orphaned rows of other
+   * partitions, which a comparison would mistake for client deletions.
    */
   #isOurs(leaf: number): boolean {
     return this.#local.isReplica(partitionOfLeaf(leaf, this.#local.partitionCount));
@@ -294,7 +297,7 @@ export class Responder {
         const full = short.keyFull(hash);
         for (const bucket of byLeaf.get(leaf)!) {
           if (!isInPart(full, bucket.item.partsLog, bucket.item.part)) continue;
-          // A damaged row is mended by a quorum read; this comparison leaves it alone.
+          // Skip a damaged row; a quorum read repairs it.
           if (row === undefined) bucket.indices.set(short.key(full), -1);
           else
             this.#meet(
@@ -320,7 +323,10 @@ export class Responder {
     );
   }
 
-  /** A row of ours meets the list of the asker. @param theirHorizon behind which rows that it lacks were deleted */
+  /**
+   * Compares a local row with the initiator's entries. @param theirHorizon rows at or below it that the
+   * initiator lacks were deleted
+   */
   #meet(bucket: AskedBucket, met: MetRow, theirHorizon: number): void {
     const horizon = this.#local.horizonOf(partitionOfLeaf(bucket.item.leaf, this.#local.partitionCount));
     const settledThere = theirHorizon > horizon && rowTime(met.row) <= theirHorizon;
@@ -363,7 +369,7 @@ export class Responder {
       answer(REPAIR_ROWS, REPAIR_BUSY);
       return;
     }
-    // Copied as they are met: the bytes are lent for the moment only.
+    // Rows are copied, since their bytes are valid only during the visit.
     const rows: { rowKey: RowKey; row: Row }[] = [];
     let bytes = 0;
     let more = false;
@@ -389,7 +395,7 @@ export class Responder {
     );
   }
 
-  /** All rows of a partition behind a key: the asker has none. */
+  /** Serves a page of a bulk copy: the partition's rows after a key. */
   #fetchAll(head: RepairHead, { partition, after }: FetchAll, answer: RepairAnswer): void {
     const isOurs = (): boolean => this.#local.isReplica(partition);
     if (!isOurs()) answer(REPAIR_ROWS, REPAIR_BUSY);
@@ -476,7 +482,7 @@ export class Responder {
   }
 }
 
-/** @param error undefined if the owners changed while rows were read */
+/** @param error undefined if the replica set changed during the scan */
 function refuse(answer: RepairAnswer, type: number, error: CodedError | undefined): void {
   const busy = error === undefined || error.code === 'overloaded' || error.code === 'deadline-exceeded';
   answer(type, busy ? REPAIR_BUSY : REPAIR_FAILED);

@@ -1,10 +1,9 @@
 /**
- * The row copier: copies the rows of a partition out of storage, a message full at a time, for a node that holds
- * none of them (`RepairRows.page`).
+ * Reads a partition's rows from storage for a bulk copy, one message at a time (`RepairRows.page`).
  *
- * There is one queue for all who ask. A few rows are read for the first in it, which then goes to its end, and a
- * message is handed over when it is full: so the storage is asked for one thing at a time, and the requests of clients,
- * which use it too, wait for little.
+ * All requests share one round-robin queue: a few rows are read for the first request, which then goes to the
+ * back until its page is full. Only one storage read is outstanding at a time, so client requests are barely
+ * delayed.
  */
 
 import { CodedError } from '../../base/errors.ts';
@@ -15,7 +14,7 @@ import { isRowIntact, ROW_HEADER_BYTES, type Row } from '../../rows/row.ts';
 import type { Throttle } from '../shared/throttle.ts';
 import type { CarriedRow, PageDone } from './ports.ts';
 
-/** Rows are read so many at a time: most of them are needed, however large they are. */
+/** Rows per storage read. It is small, so that little is wasted when large rows fill the page. */
 const entriesMax = 64;
 const waitingMax = 256;
 
@@ -23,12 +22,12 @@ export interface RowCopierOptions {
   readonly storage: Storage;
   readonly replica: Replica;
   readonly throttle: Throttle;
-  /** Rows were read; `ms` were spent on looking at them. */
+  /** Reports the rows read and the milliseconds spent processing them. */
   spent(urgent: boolean, rows: number, ms: number): void;
   now(): number;
 }
 
-/** A load that is being made up. */
+/** A page being filled. */
 interface Load {
   readonly to: RowKey;
   readonly bytesMax: number;
@@ -64,7 +63,7 @@ export class RowCopier {
     this.#next();
   }
 
-  /** Whether a stored row is to be handed to others: intact, and not gone. */
+  /** Returns true if a stored row may be sent: it is intact, and neither flushed nor collected. */
   isCarried(rowKey: RowKey, row: Row): boolean {
     const { storage, replica } = this.#options;
     if (row.length < ROW_HEADER_BYTES || (storage.durable && !isRowIntact(rowKey, row))) return false;
@@ -95,7 +94,7 @@ export class RowCopier {
     });
   }
 
-  /** @returns false if the row does not fit any more */
+  /** @returns false if the row does not fit */
   #lay(load: Load, rowKey: RowKey, row: Row): boolean {
     if (!this.isCarried(rowKey, row)) return true;
     load.bytes += rowKey.length + row.length;

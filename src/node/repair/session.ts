@@ -1,14 +1,15 @@
 /**
- * The asking side of a comparison: one peer, a batch of partitions, from roots down to rows.
+ * The initiator of an anti-entropy session: compares some partitions with one peer, from Merkle roots down to
+ * rows.
  *
- * Open work is kept by level: roots, nodes, buckets and rows. Each step takes work of the level nearest to rows that
- * has some, asks the peer one question, and files the answer; so little is open at any time, and what is exchanged
- * early stays exchanged if the connection breaks later.
+ * Pending work is queued by level: roots, tree nodes, buckets and rows. Each step takes the deepest pending
+ * work, sends one request, and processes the reply. This keeps the queues short, and rows exchanged early are
+ * not lost if the connection breaks later.
  *
- * A *narrow* session compares by short hashes, many partitions at once; a collision hides a difference
- * until the next round, with another salt. A *wide* one compares one partition by full hashes and settles
- * its horizon: whose horizon is behind drops what was deleted and collected elsewhere, and when nothing
- * is left unresolved, takes over the greater horizon.
+ * A *narrow* session compares many partitions with short hashes. A collision hides a difference until the
+ * next session, which uses another salt. A *wide* session compares one partition with full hashes and
+ * reconciles the horizons: the replica that is behind deletes the rows that the other has collected, and
+ * adopts the higher horizon if no difference remains.
  */
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
@@ -49,9 +50,9 @@ import {
   type TreeNode,
 } from './tree.ts';
 
-/** Roots are asked about again while a peer is still weighing, but not for longer, milliseconds. */
+/** How long roots are requested again while the peer is still hashing, in milliseconds. */
 const rootsWithinMs = 600_000;
-/** Differing nodes that are remembered of a level. */
+/** Differing tree nodes recorded per level. */
 const descentWidthMax = 16;
 export type SessionDone = (error: CodedError | undefined, outcomes: readonly PartitionOutcome[]) => void;
 
@@ -60,7 +61,7 @@ export class Session {
   readonly #local: LocalRows;
   readonly #short: Shortening;
   readonly #startedAt: number;
-  /** What was weighed since then is believed. */
+  /** Only leaves computed since this time are used. */
   #since = 0;
   readonly #outcomes: Map<number, PartitionOutcome> = new Map();
   readonly #exchange: Exchange;
@@ -68,9 +69,11 @@ export class Session {
   #roots: number[];
   #nodes: number[] = [];
   #tokenOurs = 0;
-  /** The peer's, since we began to weigh; see `Footing`. */
+  /** The responder's baseline since hashing began; see `Baseline`. */
   #footing: Footing | undefined = undefined;
-  /** Rows were asked for in bulk, as they can be once; and the comparison is to begin anew when they are here. */
+  /**
+   * A bulk copy was started, which happens at most once; and the comparison must restart when it completes.
+   */
   #isBulkDone = false;
   #isAnewDue = false;
   #settling = false;
@@ -119,7 +122,7 @@ export class Session {
     this.#weighAnew();
   }
 
-  /** Hashes from before this moment count for nothing. */
+  /** Starts or restarts the comparison, discarding hashes computed before now. */
   #weighAnew(): void {
     const { wide, partitions, peer } = this.options;
     this.#since = this.#local.now();
@@ -127,8 +130,8 @@ export class Session {
       this.#next(undefined);
       return;
     }
-    // Before the weighing: what a third member hands us during it may be in no hash. What it handed us
-    // before lies in storage when the write batches were done.
+    // Read the token before hashing, since rows that a third member delivers meanwhile may be missing from
+    // the hashes. Earlier rows are in storage once the write batches complete.
     this.#tokenOurs = this.#local.token(partitions[0]!, peer);
     this.#footing = undefined;
     this.#local.refresh([], this.#need(), () => {
@@ -137,7 +140,7 @@ export class Session {
     });
   }
 
-  /** Ends it: the peer is gone, or the node stops. */
+  /** Aborts the session, because the peer is unavailable or the node is stopping. */
   abandon(error: CodedError): void {
     this.#finish(error);
   }
@@ -177,7 +180,7 @@ export class Session {
     this.#done(error, [...this.#outcomes.values()]);
   }
 
-  /** Calls the peer; a reader that runs out is an error of the session, not of the node. */
+  /** Calls the peer. A failed call ends the session. */
   #call(type: number, write: (writer: ByteWriter) => void, read: (reader: ByteReader) => void): void {
     this.options.call(type, this.#head(), write, (error, reader) => {
       if (this.#finished) return;
@@ -199,7 +202,7 @@ export class Session {
       return;
     }
     const slots = slotsOfNodes(asked.map((partition) => partitionRoot(partition, local.partitionCount)));
-    // Nobody waits for us yet: there is time to weigh.
+    // The peer is not waiting yet, so hashing may take long.
     const need = { ...this.#need(), until: local.now() + rootsWithinMs };
     local.refresh(slots, need, (failure) => {
       if (failure !== undefined) {
@@ -263,7 +266,7 @@ export class Session {
           outcome.horizonTheirs > outcome.horizonOurs &&
           this.#local.raiseFence(partition, outcome.horizonTheirs)
         ) {
-          // A late request may have slipped in since we were weighed: once more, behind the fence.
+          // A late write may have arrived since hashing, so hash again behind the raised fence.
           this.#roots.push(partition);
           anew = true;
           continue;
@@ -271,7 +274,7 @@ export class Session {
         const own = this.#rootOf(partition);
         sameRows = own.a === theirs.a && own.b === theirs.b;
       } else if (outcome.horizonTheirs !== outcome.horizonOurs) {
-        // A wide session of its own compares and settles it.
+        // A separate wide session reconciles the horizons.
         outcome.unresolved++;
         continue;
       }
@@ -283,7 +286,10 @@ export class Session {
     else this.#next(undefined);
   }
 
-  /** A side that holds nothing asks for all there is; the comparison then finds what is lacking still. */
+  /**
+   * Starts a bulk copy if this node holds nothing of the partition. The comparison afterwards finds any
+   * remaining differences.
+   */
   #beginBulk(partition: number): boolean {
     const own = this.#rootOf(partition);
     if (this.options.moves !== true || this.#isBulkDone || own.a !== 0 || own.b !== 0) return false;
@@ -332,7 +338,7 @@ export class Session {
         if (nodeLevel(child) === 0) this.#exchange.addBucket(nodeFirst(child));
         else this.#nodes.push(child);
       }
-      // By short hashes all children look alike: a collision, or the difference has gone by itself.
+      // All children match by short hash: either a collision, or the difference has disappeared.
       if (!found && !this.options.wide) {
         const partition = partitionOfLeaf(nodeFirst(node), this.#local.partitionCount);
         this.#outcomes.get(partition)!.unresolved++;
@@ -341,7 +347,7 @@ export class Session {
     this.#next(undefined);
   }
 
-  /** Remembers where the way down led: people may look at it. */
+  /** Records a differing tree node, for display. */
   #note(node: TreeNode): void {
     const outcome = this.#outcomes.get(partitionOfLeaf(nodeFirst(node), this.#local.partitionCount))!;
     const level = nodeLevel(node);
@@ -351,7 +357,7 @@ export class Session {
     if (met.length < descentWidthMax) met.push(nodeFirst(node));
   }
 
-  /** All of the one partition was compared: the side whose horizon is behind may take over the other's. */
+  /** Raises the lower horizon to the higher one, now that the whole partition has been compared. */
   #settle(): void {
     this.#settling = true;
     const [outcome] = this.#outcomes.values();
@@ -370,7 +376,7 @@ export class Session {
         this.#finish(undefined);
       });
     } else if (local.token(partition, peer) !== this.#tokenOurs) {
-      // Somebody handed us rows meanwhile, perhaps such as were deleted before their horizon.
+      // Another node delivered rows meanwhile, which may have been deleted below the peer's horizon.
       outcome.unresolved++;
       this.#finish(undefined);
     } else {

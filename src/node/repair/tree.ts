@@ -1,9 +1,10 @@
 /**
- * The shape of the trees: which leaves make a partition, and how a node is named on the wire.
+ * The shape of the Merkle trees: which leaves form a partition, and how a tree node is identified on the
+ * wire.
  *
- * A node is a stretch of leaves whose length is a power of two, `2^level`; its children are four quarters
- * (two halves at level 1). Four at a time cost the fewest bytes for a single difference: five hashes and a
- * name a level, and half as many levels as halves would have.
+ * A tree node is a range of `2^level` leaves. It has four children, or two at level 1. A fan-out of four
+ * minimizes the bytes needed to find a single difference: five hashes and one id per level, with half as many
+ * levels as a binary tree.
  */
 
 import { BUCKET_BITS, BUCKETS_PER_SLOT, SLOT_BITS, type SlotRange } from '../../merkle/hash-forest.ts';
@@ -13,7 +14,7 @@ const leafBits = SLOT_BITS + BUCKET_BITS;
 const leafMask = (1 << leafBits) - 1;
 export const LEAF_COUNT: number = 1 << leafBits;
 
-/** A node of a tree: level * 2^18 + first leaf. Fits 24 bits. */
+/** A tree node's id: level * 2^18 + first leaf. It fits in 24 bits. */
 export type TreeNode = number;
 
 function treeNode(first: number, level: number): TreeNode {
@@ -28,7 +29,7 @@ export function nodeLevel(node: TreeNode): number {
   return node >>> leafBits;
 }
 
-/** Whether a number from a peer names a node that has children. */
+/** Returns true if a number from a peer is the id of an inner node. */
 export function isInnerNode(node: number): boolean {
   const level = nodeLevel(node);
   return level >= 1 && level <= leafBits && nodeFirst(node) % 2 ** level === 0;
@@ -38,7 +39,7 @@ export function isLeaf(leaf: number): boolean {
   return leaf <= leafMask;
 }
 
-/** The root of a partition's tree. */
+/** Returns the root of a partition's tree. */
 export function partitionRoot(partition: number, partitionCount: number): TreeNode {
   const level = leafBits - Math.log2(partitionCount);
   return treeNode(partition * 2 ** level, level);
@@ -48,7 +49,7 @@ export function partitionOfLeaf(leaf: number, partitionCount: number): number {
   return leaf >>> (leafBits - Math.log2(partitionCount));
 }
 
-/** How many children an inner node has: 4, or 2 at level 1. */
+/** Returns an inner node's number of children: 4, or 2 at level 1. */
 export function childCount(node: TreeNode): number {
   return nodeLevel(node) === 1 ? 2 : 4;
 }
@@ -58,13 +59,13 @@ export function childOf(node: TreeNode, index: number): TreeNode {
   return treeNode(nodeFirst(node) + index * 2 ** level, level);
 }
 
-/** The slots a node lies in. */
+/** Returns the slots that a tree node covers. */
 export function slotsOfNode(node: TreeNode): SlotRange {
   const first = nodeFirst(node) >>> BUCKET_BITS;
   return { first, end: first + Math.max(1, 2 ** nodeLevel(node) / BUCKETS_PER_SLOT) };
 }
 
-/** The slots that nodes lie in, leaves among them: ascending, each once, and neighbours in one range. */
+/** Returns the slots that the tree nodes or leaves cover, as sorted and merged ranges. */
 export function slotsOfNodes(nodes: readonly TreeNode[]): SlotRange[] {
   const slots: SlotRange[] = [];
   for (const { first, end } of nodes.map(slotsOfNode).sort((a, b) => a.first - b.first)) {
@@ -75,16 +76,16 @@ export function slotsOfNodes(nodes: readonly TreeNode[]): SlotRange[] {
   return slots;
 }
 
-/** Ascending, each once. */
+/** Sorts the numbers and removes duplicates. */
 export function ascending(numbers: Iterable<number>): number[] {
   return [...new Set(numbers)].sort((a, b) => a - b);
 }
 
-/** Bytes of a short hash of a key, of a version and of a node, in narrow comparisons. */
+/** Size in bytes of the short hash of a key, version or tree node in a narrow session. */
 const narrowBytes = 3;
 const narrowShift = 8;
 
-/** How short hashes are made in one comparison. */
+/** Computes the salted short hashes of one session. */
 export class Shortening {
   readonly wide: boolean;
   readonly salt: number;
@@ -96,7 +97,7 @@ export class Shortening {
     this.keyBytes = wide ? 4 : narrowBytes;
   }
 
-  /** 32 bits, of which `key` sends the upper ones. */
+  /** Returns a 32-bit key hash. `key` truncates it for the wire. */
   keyFull(hash: RowHash): number {
     return hash.shortKey(this.salt);
   }
@@ -105,18 +106,24 @@ export class Shortening {
     return this.wide ? full : full >>> narrowShift;
   }
 
-  /** A number of up to 24 bits; 64 bits as a double are not exact, so a wide one is two numbers. */
+  /**
+   * Returns a 24-bit version hash. A wide session sends two numbers instead, since a double cannot hold 64
+   * bits.
+   */
   version(hash: RowHash): number {
     return hash.shortVersion(this.salt) >>> narrowShift;
   }
 
-  /** The lanes take turns from round to round. */
+  /** Returns a tree node's short hash. The salt selects the lane, so it varies between sessions. */
   node(hash: { readonly a: number; readonly b: number }): number {
     return ((this.salt & 1) === 0 ? hash.a : hash.b) >>> narrowShift;
   }
 }
 
-/** Whether a key's short hash belongs to a part of a bucket (`partsLog` 0: all of it). */
+/**
+ * Returns true if a key's short hash belongs to a part of a bucket. With `partsLog` 0, the part is the whole
+ * bucket.
+ */
 export function isInPart(keyFull: number, partsLog: number, part: number): boolean {
   return partsLog === 0 || keyFull >>> (32 - partsLog) === part;
 }

@@ -1,7 +1,6 @@
 /**
- * What a node tells of itself: to gossip, to metrics, and to people who ask for its status.
- *
- * It only puts together what the other parts say; nothing here is on the path of a request.
+ * Reports the node's state to gossip, metrics and status requests. It only assembles what other components
+ * provide, and is not on the request path.
  */
 
 import type { NodeId } from '../../ports/transport.ts';
@@ -22,10 +21,10 @@ import type { TopologyHandler } from '../topology/topology-handler.ts';
 import { nodeStatus } from './node-status.ts';
 import { type Reach, reachOf } from './reach.ts';
 
-/** What gossip says of this node is looked at anew this often, milliseconds. */
+/** Interval for refreshing this node's gossiped state, in milliseconds. */
 const factsIntervalMs = 1000;
 
-/** The parts of a node that have something to tell. */
+/** The components that provide state. */
 export interface TellingParts {
   readonly context: NodeContext;
   readonly storage: NodePorts['storage'];
@@ -43,11 +42,11 @@ export class NodeFacts {
   readonly #parts: TellingParts;
   readonly #startedAt: number;
   #toldAt = Number.NEGATIVE_INFINITY;
-  /** Requests and rows refused for overload as of the last tick, and when that count last rose. */
+  /** Requests and rows rejected for overload as of the last tick, and when that count last rose. */
   #overloads = 0;
   #overloadedAt = Number.NEGATIVE_INFINITY;
   #reach: Reach | undefined = undefined;
-  /** What the reach follows from, as it was when it was found out. */
+  /** The inputs from which the cached availability was computed. */
   #reachFrom: readonly unknown[] = [];
 
   constructor(parts: TellingParts) {
@@ -55,7 +54,7 @@ export class NodeFacts {
     this.#startedAt = parts.context.now();
   }
 
-  /** Notes overload, and tells gossip of this node now and then. */
+  /** Tracks overload, and periodically refreshes the gossiped state. */
   tick(now: number): void {
     const { tally, replica } = this.#parts.context;
     const overloads = tally.failuresOverload + replica.rowsRefusedFull;
@@ -64,7 +63,7 @@ export class NodeFacts {
     if (now - this.#toldAt >= factsIntervalMs) this.tell();
   }
 
-  /** Tells gossip of this node: something changed that others wait for. */
+  /** Refreshes the gossiped state now, after a change that other members wait for. */
   tell(): void {
     const { context, diskLoss, hints, topologyHandler } = this.#parts;
     this.#toldAt = context.now();
@@ -78,7 +77,7 @@ export class NodeFacts {
     });
   }
 
-  /** The time up to which a member holds no hints, as it says itself; see `HintBook.hintsClosedUpTo`. */
+  /** Returns a member's hint watermark, as it gossips; see `HintRegistry.hintsClosedUpTo`. */
   hintsClosedUpToOf(member: NodeId): number {
     const { context, hints } = this.#parts;
     if (member === context.self) return hints.hintsClosedUpTo();
@@ -111,7 +110,7 @@ export class NodeFacts {
     };
   }
 
-  /** @param node the node itself, as those see it who ask. */
+  /** @param node the node's public interface. */
   status(node: NodeApi): NodeStatus {
     const { context, storage, hints, repair, horizon, clocks, diskLoss, policies } = this.#parts;
     const { links, replica, siblings, unsafeUpdates, limits } = context;
@@ -139,7 +138,10 @@ export class NodeFacts {
     });
   }
 
-  /** Looks at all partitions only if something has changed: clients that connect again after a failure all ask for it at once. */
+  /**
+   * Returns partition availability, recomputed only if its inputs changed. After a failure, all reconnecting
+   * clients request it at once.
+   */
   #reachOf(node: NodeApi): Reach {
     const { plans, readiness } = this.#parts.context;
     const rebuilding = node.members().flatMap(({ id, rebuildingSince }) => (rebuildingSince > 0 ? id : []));

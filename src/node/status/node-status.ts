@@ -1,7 +1,6 @@
 /**
- * Fills in the status of a node from what its parts say of themselves, and has it judged.
- *
- * Called when somebody looks, a few times a minute: nothing here is on the path of a request.
+ * Assembles a node's status from its components and computes the verdict. It runs only on status requests, a
+ * few times a minute.
  */
 
 import type { CodedError } from '../../base/errors.ts';
@@ -28,19 +27,22 @@ import type { DiskLossFigures } from '../recovery/disk-loss-detector.ts';
 import type { HorizonStatus } from '../tombstones/horizon-handler.ts';
 import type { Reach } from './reach.ts';
 
-/** What the parts of a node say, as they say it. */
+/** The raw inputs from the node's components. */
 export interface StatusParts extends VerdictContext {
   readonly node: NodeApi;
   readonly uptimeMs: number;
   readonly reach: Reach;
   readonly storage: Pick<Storage, 'engine' | 'durable'>;
-  /** Why storage is not believed any more. */
+  /** The error that made storage unusable. */
   readonly failure: CodedError | undefined;
-  /** A strict write waits to be merged into the rows of this node. */
+  /** A linearizable write has not yet been applied to this node's rows. */
   readonly hasOpenRecords: boolean;
-  /** A member's clock less ours, milliseconds; null while it is not known. */
+  /** Returns a member's clock minus ours in milliseconds, or null if unknown. */
   readonly clockOffsetOf: (id: NodeId) => number | null;
-  /** Age of the oldest difference with a member that anti-entropy found and has not mended, milliseconds. */
+  /**
+   * Returns the age of the oldest unrepaired difference that anti-entropy found with a member, in
+   * milliseconds.
+   */
   readonly differenceAgeMs: (member: MemberView) => number;
   readonly hints?: HintsStatus;
   readonly repair?: RepairStatus;
@@ -52,7 +54,7 @@ export interface StatusParts extends VerdictContext {
   readonly policies?: PoliciesStatus;
 }
 
-/** Thousandths are enough for people, and for JSON. */
+/** Rounds to three decimal places, for display and JSON. */
 function rounded(value: number): number {
   return Math.round(value * 1000) / 1000;
 }
@@ -78,7 +80,8 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     ...(unsafeUpdates.length === 0 ? {} : { unsafeUpdates }),
   };
   const reasons = reasonsOf(findings, parts);
-  // A table that names somebody who is gone is left behind as soon as the next change, which the nodes begin by themselves.
+  // A table that still names a departed member needs another topology change, which the nodes start by
+  // themselves.
   const isAddressed = parts.node.topology.ghosts.length === 0;
   const settled = isSettled(findings) && isAddressed && !parts.hasOpenRecords;
   return { ...findings, verdict: verdictOf(reasons), reasons, settled };
@@ -90,7 +93,7 @@ function changeStatus(node: NodeApi): { change?: ChangeStatus } {
   const { kind, nodes, gone, isCancelled, beganAt } = change;
   const busy = node.members().filter(({ settledEpoch }) => settledEpoch < epoch);
   const moves = node.moves();
-  // Until the move handler has looked round, its figures are of the epoch before.
+  // The rebalancing statistics may still describe the previous epoch.
   const { partitions, partitionsDone, bytes, bytesLeft, bytesPerSecond } =
     moves.epoch === epoch ? moves : NO_MOVES;
   return {
@@ -115,7 +118,7 @@ function changeStatus(node: NodeApi): { change?: ChangeStatus } {
 function horizonView({ horizon, horizonAlarmMs }: StatusParts): { horizon?: HorizonView } {
   if (horizon === undefined) return {};
   const view = { ...horizon, ageMs: rounded(horizon.ageMs), alarmMs: horizonAlarmMs };
-  // What hinders a single attempt is no news: most pass by themselves.
+  // Report the cause only for stalled horizons, since most failed attempts are transient.
   return { horizon: view.held === 0 ? { ...view, heldBy: '', reason: '' } : view };
 }
 
