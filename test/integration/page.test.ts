@@ -154,7 +154,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     await page.getByText('A hash is shown as JSON').waitFor();
     assert.match((await page.locator('pre').textContent()) ?? '', /"name": "Ada"/);
     await page.goto(`${pageOf(0)}#data/basket`);
-    await page.getByText('This key has 2 values').waitFor();
+    await page.getByText('This key has 2 siblings').waitFor();
     assert.deepEqual((await page.locator('.siblings code').allInnerTexts()).sort(), ['eggs', 'milk']);
     await page.getByRole('link', { name: 'Overview' }).click();
     client.end();
@@ -164,14 +164,14 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     await page.getByRole('link', { name: 'Fault injection' }).click();
     await page.getByRole('slider').fill('80');
     await page.getByText(/^[1-9]\d* requests per second/).waitFor();
-    await page.getByText('writes reach 3 of 3 copies: 100 % of the keys').waitFor();
+    await page.getByText('writes reach 3 of 3 replicas: 100 % of the keys').waitFor();
     const { pid } = cluster.node(1);
     await node('n2').getByRole('button', { name: 'Kill' }).click();
     await until(() => !isAlive(pid), 'n2 is killed', BROWSER_MS);
     await node('n2')
       .getByText(/\d+ hints pending/)
       .waitFor();
-    await page.getByText('writes reach 2 of 3 copies: 100 % of the keys').waitFor();
+    await page.getByText('writes reach 2 of 3 replicas: 100 % of the keys').waitFor();
     await node('n2').getByRole('button', { name: 'Revive' }).click();
     await node('n2').getByText('no hints pending').waitFor();
     await node('n2').getByRole('button', { name: 'Freeze' }).click();
@@ -228,13 +228,13 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     const member = (id: string) => page.locator(`[data-member="${id}"]`);
     const plan = page.getByRole('form', { name: 'Planned change' });
     await page.getByRole('button', { name: 'Add a node…' }).click();
-    await plan.getByText('n4: holds 0 % of the keys now, 75 % then').waitFor();
+    await plan.getByText('n4: holds 0 % of the keys now, 75 % afterwards').waitFor();
     await plan.getByRole('button', { name: 'Apply' }).click();
     await member('n4').getByText('75 %').waitFor();
     await page.getByText('Membership change in progress').waitFor({ state: 'hidden' });
 
     await member('n4').getByRole('button', { name: 'Decommission…' }).click();
-    await plan.getByText('n4: holds 75 % of the keys now, 0 % then').waitFor();
+    await plan.getByText('n4: holds 75 % of the keys now, 0 % afterwards').waitFor();
     const [npx, dure, ...words] = (await plan.locator('code').textContent())!.split(' ');
     assert.deepEqual([npx, dure], ['npx', 'dure']);
     const told = execFileSync(process.execPath, ['src/main/bin.mjs', ...words, '--plan'], {
@@ -248,7 +248,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     await node('n4').getByText('down', { exact: true }).waitFor();
     await page.getByRole('link', { name: 'Manage', exact: true }).click();
     await member('n4').getByRole('button', { name: 'Remove…' }).click();
-    await plan.getByText('n4: holds 75 % of the keys now, 0 % then').waitFor();
+    await plan.getByText('n4: holds 75 % of the keys now, 0 % afterwards').waitFor();
     const button = plan.getByRole('button', { name: 'Apply' });
     assert.ok(await button.isDisabled(), 'data may be lost: the name is to be typed');
     await plan.getByLabel(/Type n4 to continue/).fill('n4');

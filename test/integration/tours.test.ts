@@ -37,7 +37,7 @@ const tours: readonly (readonly [name: RegExp, results: readonly (readonly RegEx
       [/→ "bob"/, /→ "ann"/, /→ "ann"/, /→ "ann"/, /→ "bob" and "ann"/],
     ],
   ],
-  [/^Hints/, [[/→ OK/], [/→ "bread"/]]],
+  [/^Hinted handoff/, [[/→ OK/], [/→ "bread"/]]],
   [/^Merkle trees/, [[/item4.*→ OK/], [/↔ .*[1-4] keys differed/], [/→ "new"/]]],
 ];
 
