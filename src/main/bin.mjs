@@ -1,9 +1,9 @@
 #!/usr/bin/env node
 /**
- * The `dure` command. Plain JavaScript, so that a Node.js that is too old to read TypeScript can still
- * say so; it hands over to the Node.js that npm installed with this package where there is one.
+ * The `dure` executable. It is plain JavaScript, so that a Node.js too old to run TypeScript can still report
+ * that, or delegate to a Node.js that npm installed with this package.
  *
- * It also sees to it that nodes keep little garbage, which Node.js can be told only when a process begins.
+ * It also limits V8's young generation, which can be configured only at process start.
  */
 
 import { spawn } from 'node:child_process';
@@ -11,18 +11,18 @@ import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 
 const [major, minor] = process.versions.node.split('.').map(Number);
-// In a checkout the sources are run; the package holds what was built of them.
+// A checkout runs the sources; the published package runs the build.
 const source = new URL('./cli.ts', import.meta.url);
 const url = existsSync(source) ? source : new URL('../../dist/src/main/cli.js', import.meta.url);
 const cli = fileURLToPath(url);
 
-/** Memory for new objects, MiB: V8 would let it grow to eight times as much (docs/internals/runtime.md). */
+/** Semi-space size in MiB. V8's default is eight times larger (docs/internals/runtime.md). */
 const young = '--max-semi-space-size=8';
 const { NODE_OPTIONS: given = '' } = process.env;
 const isChosen = [given, ...process.execArgv].some((flags) => /max.semi.space.size/.test(flags));
-// For all processes that are started from here, too.
+// Child processes inherit the flag through the environment.
 if (!isChosen) process.env.NODE_OPTIONS = `${given} ${young}`.trim();
-/** This process is to be a node, and so begins once more. It would lose a channel to its parent. */
+/** `dure start` re-executes itself to apply the flag, unless that would lose an IPC channel to its parent. */
 const beginsAgain =
   !isChosen && process.argv[2] === 'start' && process.channel === undefined && process.platform !== 'win32';
 
@@ -34,11 +34,11 @@ if (!existsSync(cli)) {
   );
   process.exitCode = 1;
 } else if (major > 22 || (major === 22 && minor >= 18)) {
-  // The flag is an argument too, so the new process never restarts, whatever becomes of its environment.
+  // The flag is also passed as an argument, so the new process cannot loop even if it loses its environment.
   const argv = [process.execPath, young, ...process.execArgv, ...process.argv.slice(1)];
   // Before Node.js 22.21.1 and 24.10 the default environment of execve is empty.
   if (beginsAgain) process.execve?.(process.execPath, argv, { ...process.env });
-  // Each by its name: the second is what the manifest says of this package's own built files.
+  // Both specifiers are literals. The second resolves to the build through the exports of package.json.
   if (url === source) await import('./cli.ts');
   else await import('dure/cli');
 } else {
@@ -53,12 +53,12 @@ if (!existsSync(cli)) {
     );
     process.exitCode = 1;
   } else {
-    // The channel tells the other process when this one is gone, even by kill -9.
+    // The IPC channel closes when this process dies, even by kill -9, which notifies the child.
     const child = spawn(pinned, [cli, ...process.argv.slice(2)], {
       stdio: ['inherit', 'inherit', 'inherit', 'ipc'],
     });
     for (const signal of ['SIGTERM', 'SIGHUP']) process.on(signal, () => child.kill(signal));
-    // Ctrl-C reaches the whole group by itself: only stay until the other is done.
+    // Ctrl-C reaches the whole process group, so just wait for the child to exit.
     process.on('SIGINT', () => {});
     child.on('exit', (code, signal) => {
       process.exitCode = signal === null ? (code ?? 1) : 1;

@@ -1,9 +1,9 @@
 /**
- * The command line of the server: `dure dev`, `dure start`, `dure status`, `dure repair`, `dure policy`,
- * `dure config check`; `dure node` and `dure ring` are in `src/main/cli/node-commands.ts`, `dure autoscale` in `src/main/cli/autoscale-commands.ts`.
+ * The `dure` command line. `dure node` and `dure ring` are defined in `src/main/cli/node-commands.ts`,
+ * `dure autoscale` and `dure pod-stop` in `src/main/cli/autoscale-commands.ts`, and the other commands here.
  *
- * Every setting of the configuration is a flag too; `--help` lists them from the tree of settings. A
- * flag that does not exist is one more problem of the configuration, told together with the others.
+ * Every setting is also a flag, generated from the settings schema. Unknown flags are reported together with
+ * all other configuration problems.
  */
 
 import { resolve } from 'node:path';
@@ -27,7 +27,7 @@ import { VERSION } from './version.ts';
 const nodeSettings: readonly SettingInfo[] = SETTINGS;
 const devSettings: readonly SettingInfo[] = SETTINGS.filter(({ path }) => !DEV_OWN_SETTINGS.has(path));
 
-/** Short names `dure dev` has for settings people change most. */
+/** Short aliases in `dure dev` for the most frequently changed settings. */
 const devAliases: Readonly<Record<string, string>> = {
   engine: 'storage-engine',
   durability: 'storage-durability',
@@ -38,11 +38,11 @@ function addSettings(command: Command, settings: readonly SettingInfo[]): Comman
     const option = new Option(`--${info.flag} <value>`, `${info.description} (default: ${info.fallback})`);
     command.addOption(option.helpGroup('Settings:'));
   }
-  // Told with all other problems instead, by `strays`.
+  // `unknownArguments` reports these together with the other problems.
   return command.allowUnknownOption().allowExcessArguments();
 }
 
-/** The settings among a command's options, by flag. */
+/** Returns the settings given on the command line, by flag name. */
 function flagsOf(command: Command, settings: readonly SettingInfo[]): Map<string, string> {
   const flags = new Map<string, string>();
   const given = command.opts<Record<string, unknown>>();
@@ -54,7 +54,7 @@ function flagsOf(command: Command, settings: readonly SettingInfo[]): Map<string
   return flags;
 }
 
-/** Flags and words that mean nothing. */
+/** Returns a problem for each unknown flag and unexpected argument. */
 function strays(command: Command): Problem[] {
   const known = command.options.map((option) => `--${option.name()}`);
   const problems: Problem[] = [];
@@ -79,7 +79,7 @@ function startCommand(): Command {
   );
   addSettings(command, nodeSettings);
   return command.action(async (options: { config?: string; acceptStorageLoss?: boolean }) => {
-    // Only a process that is to be a node loads one.
+    // Imported lazily, so that other commands do not load the node's code.
     const { runStart } = await import('./process/start.ts');
     await runStart({
       sources: { file: options.config, flags: flagsOf(command, nodeSettings), environment: process.env },
@@ -133,7 +133,7 @@ function devRestartCommand(dev: Command): Command {
     .usage('<id> [--data-dir <directory>]')
     .action(async (id: string) => {
       const { runDevRestart } = await import('./dev/restart.ts');
-      // The options of "dure dev" are read by that command, wherever they stand.
+      // The parent command parses its own options, wherever they appear.
       process.exitCode = await runDevRestart(id, resolve(String(dev.opts().dataDir)));
     });
 }
@@ -177,7 +177,7 @@ function repairCommand(): Command {
     .option('--json', 'print progress as JSON lines; the last has "done": true');
   return command.action(async (options: Given) => {
     const partition = options.partition === undefined ? undefined : Number(options.partition);
-    // Not only whether it is a number: to JavaScript, nothing at all is 0.
+    // `Number('')` is 0, so check the text itself.
     if (partition !== undefined && !/^\d{1,9}$/.test(String(options.partition))) {
       process.stderr.write(`dure: --partition ${options.partition}: expected a number from 0\n`);
       process.exitCode = EXIT.config;

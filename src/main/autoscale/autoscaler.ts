@@ -1,18 +1,18 @@
 /**
- * The autoscaler: looks, decides, acts, and looks again. It brings together the lookout (what is), the controller
- * (what should be) and a provisioner (who makes nodes).
+ * The autoscaler's control loop. It connects the metrics poller (observed state), the controller (desired
+ * state) and a provisioner (which creates and deletes instances).
  *
  * ```
- *   ┌──► look: topology, metrics, instances
- *   │      │
- *   │      ▼                      something is under way
- *   │    situation ─────────────────────────────────────► take away who has left; else wait
- *   │      │ nothing is under way
- *   │      ▼
- *   │    controller ── grow ────► provisioner.add()          (the new node joins by itself)
- *   │      │      └─── shrink ──► POST /v1/nodes/ID/leave    (its process is taken away when it has left)
- *   │      ▼ hold
- *   └── sleep
+ *  ┌──► poll: topology, metrics, instances
+ *  │      │
+ *  │      ▼                      change in progress
+ *  │    situation ─────────────────────────────────────► delete a decommissioned instance, or wait
+ *  │      │ steady
+ *  │      ▼
+ *  │    controller ── grow ────► provisioner.add()          (the new node joins by itself)
+ *  │      │      └─── shrink ──► POST /v1/nodes/ID/leave    (its instance is deleted once it has left)
+ *  │      ▼ hold
+ *  └── sleep
  * ```
  */
 
@@ -24,28 +24,30 @@ import type { Lookout, Sight } from './metrics-poller.ts';
 import type { Instance, Provisioner } from './provisioner.ts';
 import { situationOf } from './situation.ts';
 
-/** Something that was done or failed, beside decisions. */
+/** An attempted scaling action and its outcome. */
 export interface Deed {
   readonly action: 'add' | 'leave' | 'remove';
   readonly node: string;
-  /** Empty when it was done. */
+  /** Empty on success. */
   readonly error: string;
 }
 
 export interface AutoscalerOptions {
   readonly controller: Controller;
   readonly lookout: Pick<Lookout, 'look' | 'leave'>;
-  /** Undefined: there is none, and nothing is done. */
+  /** Without a provisioner, decisions are only reported. */
   readonly provisioner: Provisioner | undefined;
-  /** Nothing is done; it is only said what would be. */
+  /** Report decisions without acting on them. */
   readonly dryRun: boolean;
   readonly intervalMs: number;
-  /** Told of each look. */
+  /** Called after every poll. */
   readonly onLook?: (decision: Decision) => void;
-  /** Told of each change of mind. */
+  /**
+   * Called when a decision is added to the controller's log, that is, when it differs from the previous one.
+   */
   readonly onDecision: (decision: Decision) => void;
   readonly onDeed: (deed: Deed) => void;
-  /** Monotonic milliseconds; `performance.now` if left out. */
+  /** Monotonic clock in milliseconds. Default: `performance.now`. */
   readonly now?: () => number;
 }
 
@@ -53,7 +55,7 @@ export class Autoscaler {
   readonly #options: AutoscalerOptions;
   readonly #now: () => number;
   readonly #meters: Meters = new Meters();
-  /** The instance asked for last, and the epoch at the time. */
+  /** The most recently requested instance, and the epoch in which it was requested. */
   #asked: ReadonlyMap<string, number> = new Map();
 
   constructor(options: AutoscalerOptions) {
@@ -61,7 +63,7 @@ export class Autoscaler {
     this.#now = options.now ?? (() => performance.now());
   }
 
-  /** Runs until the signal. */
+  /** Runs until `signal` is aborted. */
   async run(signal: AbortSignal): Promise<void> {
     const { intervalMs } = this.#options;
     while (!signal.aborted) {
@@ -72,7 +74,7 @@ export class Autoscaler {
     }
   }
 
-  /** Looks once, decides and acts. Never rejects: what fails is told, and tried again by a later one. */
+  /** Polls once, decides and acts. Never rejects: failures are reported, and a later cycle retries. */
   async cycle(): Promise<Decision> {
     const { controller, lookout, provisioner, dryRun, onDecision } = this.#options;
     const [sight, listed] = await Promise.all([
@@ -82,7 +84,7 @@ export class Autoscaler {
     const now = this.#now();
     const nodes = this.#nodesOf(sight);
     const members = nodes.map(({ id }) => id);
-    // Where nobody makes nodes, it is said what would be if somebody did.
+    // Without a list of instances, assume one removable instance per member.
     const instances = Array.isArray(listed) ? listed : members.map((id) => ({ id, removable: true }));
     const { underWay, progress, obstacle, left } = situationOf(sight, instances, this.#asked, Date.now());
     const decision = controller.observe(now, {
@@ -128,7 +130,7 @@ export class Autoscaler {
     return id;
   }
 
-  /** @returns what went wrong, in words; empty when nothing did. */
+  /** Runs a scaling action and reports its outcome. Returns an error message, or '' on success. */
   async #do(action: Deed['action'], node: string, work: () => Promise<unknown>): Promise<string> {
     const { onDeed } = this.#options;
     try {

@@ -1,6 +1,7 @@
 /**
- * `dure autoscale`: watches a cluster and lets it grow and shrink with its load, through Kubernetes; or, with a dry
- * run, only says what it would do. It keeps nothing: ended and started again, it goes on from what it sees.
+ * `dure autoscale`: scales a cluster out and in with its load through Kubernetes or, in a dry run, only
+ * reports its decisions. The autoscaler persists nothing: after a restart it continues from the observed
+ * state of the cluster.
  */
 
 import { Controller } from '../../autoscale/controller.ts';
@@ -15,26 +16,28 @@ import type { Provisioner } from './provisioner.ts';
 import { type AutoscaleConfig, loadAutoscale } from './settings.ts';
 
 export interface AutoscaleOptions extends SeedOptions {
-  /** YAML file with the settings; empty for none. */
+  /** Path of the YAML settings file, or empty. */
   readonly settings: string;
-  /** Settings by flag. */
+  /** Settings given as flags, by flag name. */
   readonly flags: ReadonlyMap<string, string>;
-  /** Name of a StatefulSet; empty for none. */
+  /** Name of the StatefulSet to scale, or empty. */
   readonly statefulSet: string;
-  /** Empty: that of the pod or of the kubeconfig. */
+  /** If empty, the namespace of the pod or of the kubeconfig. */
   readonly namespace: string;
   readonly dryRun: boolean;
-  /** JSON lines. */
+  /** Print JSON lines. */
   readonly json: boolean;
-  /** `host:port` for its own page; empty for none. */
+  /** `host:port` of the autoscaler's HTTP endpoints, or empty. */
   readonly listen: string;
 }
 
 const lookTimeoutMs = 2000;
-/** A look may wait for the API server, and carry something out, for so long. */
+/**
+ * Lower bound of the liveness timeout: one cycle may spend this long on the API server and a scaling action.
+ */
 const silenceMsLeast = 120_000;
 
-/** Runs until the signal. @returns the exit code. */
+/** Runs until `signal` is aborted, and returns the exit code. */
 export async function runAutoscale(
   options: AutoscaleOptions,
   signal: AbortSignal,
@@ -89,7 +92,7 @@ async function provisionerOf({ statefulSet, namespace }: AutoscaleOptions): Prom
   return kubernetesProvisioner({ statefulSet, ...(namespace === '' ? {} : { namespace }) });
 }
 
-/** What an autoscaler is made of. */
+/** The components of an autoscaler. */
 export interface AutoscalerParts {
   readonly config: AutoscaleConfig;
   readonly controller: Controller;
@@ -98,7 +101,7 @@ export interface AutoscalerParts {
   readonly page: AutoscalePage | undefined;
 }
 
-/** An autoscaler that writes what it decides and does. */
+/** Creates an autoscaler that writes its decisions and actions to `out`. */
 export function autoscalerOf(
   { config, controller, lookout, provisioner, page }: AutoscalerParts,
   { dryRun, json }: { readonly dryRun: boolean; readonly json: boolean },

@@ -1,6 +1,4 @@
-/**
- * How decisions are written: as JSON lines for programs, or as one line of words each for people.
- */
+/** Formats the autoscaler's decisions and actions, one line each, as JSON or as text. */
 
 import type { Decision } from '../../autoscale/decision-log.ts';
 import { valueWords } from '../../autoscale/load.ts';
@@ -9,11 +7,11 @@ import type { Deed } from './autoscaler.ts';
 export interface LineOptions {
   readonly json: boolean;
   readonly dryRun: boolean;
-  /** Wall milliseconds. */
+  /** Wall-clock time in milliseconds. */
   readonly at: number;
 }
 
-/** A decision as JSON shows it. */
+/** Returns the JSON representation of a decision. */
 export function decisionJson(decision: Decision): object {
   const { action, code, node, reason, nodes, epoch, measures } = decision;
   const figures = measures.map(({ name, value, target, told, ratio, ratioOneLess }) => [
@@ -23,7 +21,7 @@ export function decisionJson(decision: Decision): object {
   return { action, code, node, reason, nodes, epoch: epoch ?? null, measures: Object.fromEntries(figures) };
 }
 
-/** What is decided now, and why; with a newline. */
+/** Formats a decision and its reason, with a trailing newline. */
 export function decisionLine(decision: Decision, { json, dryRun, at }: LineOptions): string {
   if (json) {
     const head = { time: moment(at), event: 'autoscale-decision', dryRun };
@@ -38,7 +36,7 @@ export function decisionLine(decision: Decision, { json, dryRun, at }: LineOptio
   return `${moment(at)} ${words}${dryRun && action !== 'hold' ? ' (dry run)' : ''}: ${reason}${load}\n`;
 }
 
-/** What was done about it. */
+/** Formats a scaling action and its outcome, with a trailing newline. */
 export function deedLine({ action, node, error }: Deed, { json, at }: LineOptions): string {
   if (json) return `${JSON.stringify({ time: moment(at), event: 'autoscale-deed', action, node, error })}\n`;
   if (error !== '') return `${moment(at)} ${[action, node].join(' ').trim()} failed: ${error}\n`;
@@ -50,7 +48,7 @@ function moment(at: number): string {
   return new Date(at).toISOString();
 }
 
-/** JSON has no NaN. */
+/** Rounds to six decimals. NaN, which JSON lacks, becomes null. */
 function known(value: number): number | null {
   return Number.isNaN(value) ? null : Math.round(value * 1e6) / 1e6;
 }

@@ -1,11 +1,11 @@
 /**
- * The provisioner of Kubernetes: nodes are the pods of a StatefulSet, and there are as many as its `replicas` say.
+ * The Kubernetes provisioner: nodes are the pods of a StatefulSet, which is scaled through its `replicas`.
  *
- * A StatefulSet is a stack: a pod more comes on top, with the next ordinal, and only the topmost can go. A pod's name
- * is the id of its node (the Helm chart sees to that), so who joins and who may leave is known before it happens.
+ * A StatefulSet behaves like a stack: a new pod gets the next ordinal, and only the highest can be deleted.
+ * The Helm chart uses the pod name as the node ID, so the next node to join or leave is known in advance.
  *
- * Only the `scale` of the one StatefulSet is read and written, and written only as it was read (by its resource
- * version): if somebody else changed it in between, it is read again and thought over.
+ * Only the `scale` subresource of that StatefulSet is accessed. Updates carry the resource version that was
+ * read, so a concurrent change causes a conflict and a retry from a fresh read.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -22,23 +22,23 @@ import type { Instance, Provisioner } from './provisioner.ts';
 
 export interface KubernetesOptions {
   readonly statefulSet: string;
-  /** That of the pod this runs in, or of the kubeconfig, if left out. */
+  /** Default: the namespace of the pod or of the kubeconfig. */
   readonly namespace?: string | undefined;
-  /** Where the API server is and how to log in; as a pod or kubectl would if left out. */
+  /** Address of the API server and credentials. Default: those that a pod or kubectl would use. */
   readonly config?: KubeConfig | undefined;
-  /** Before the second try; doubled before each one after it. */
+  /** Delay before the first retry; doubles with each further retry. */
   readonly retryMs?: number;
-  /** For an answer of the API server. */
+  /** Timeout of one request to the API server. */
   readonly timeoutMs?: number;
 }
 
 const triesMax = 5;
 const retryMsDefault = 250;
 const timeoutMsDefault = 10_000;
-/** More pods than any cluster of ours: a number beyond is a mistake. */
+/** Sanity limit, above the size of any Dure cluster. */
 const replicasMax = 1024;
 
-/** @throws Error when no API server is configured, or the client is not installed. */
+/** @throws Error if no API server is configured, or the Kubernetes client is not installed. */
 export async function kubernetesProvisioner(options: KubernetesOptions): Promise<Provisioner> {
   const { AppsV1Api, KubeConfig, Observable } = await officialClient();
   const config = options.config ?? configOf(new KubeConfig());
@@ -48,7 +48,7 @@ export async function kubernetesProvisioner(options: KubernetesOptions): Promise
   return new StatefulSetProvisioner(config.makeApiClient(AppsV1Api), call, { ...options, namespace });
 }
 
-/** Large, and of use to nobody else: installed by whoever needs it, and loaded only here. */
+/** Loads the Kubernetes client. It is large and only needed here, so users install it separately. */
 async function officialClient(): Promise<typeof import('@kubernetes/client-node')> {
   try {
     return await import('@kubernetes/client-node');
@@ -62,8 +62,8 @@ async function officialClient(): Promise<typeof import('@kubernetes/client-node'
 }
 
 /**
- * Loads what kubectl or a pod would use. Where nothing says which API server is meant, the client takes whatever
- * listens at localhost:8080; to scale that is a guess too many.
+ * Loads the configuration that kubectl or a pod would use. Without one, the client falls back to
+ * localhost:8080. That fallback is rejected, since it could scale the wrong cluster.
  */
 function configOf(config: KubeConfig): KubeConfig {
   let isGuess = false;
@@ -124,7 +124,7 @@ class StatefulSetProvisioner implements Provisioner {
   async remove(id: string): Promise<void> {
     await this.#scale((now) => {
       const ordinal = Array.from({ length: now }, (_, i) => i).find((i) => this.#idOf(i) === id);
-      // It is gone already.
+      // Already deleted.
       if (ordinal === undefined) return now;
       if (ordinal === now - 1) return ordinal;
       throw new Error(
@@ -137,7 +137,7 @@ class StatefulSetProvisioner implements Provisioner {
     return `${this.#statefulSet}-${ordinal}`;
   }
 
-  /** Sets the number of pods to what `wanted` makes of the number there is, in as many tries as it takes. */
+  /** Sets the replica count to `wanted(current)`, retrying transient errors. */
   async #scale(wanted: (now: number) => number): Promise<void> {
     const parameters = { name: this.#statefulSet, namespace: this.#namespace };
     for (let attempt = 1; ; attempt++) {
@@ -146,12 +146,13 @@ class StatefulSetProvisioner implements Provisioner {
       const replicas = wanted(now);
       if (replicas === now) return;
       try {
-        // With the resource version it was read with: a change in between is a conflict, and not overwritten.
+        // The body carries the resource version, so a concurrent change causes a conflict and is not
+        // overwritten.
         const body: V1Scale = { ...scale, spec: { ...scale.spec, replicas } };
         await this.#api.replaceNamespacedStatefulSetScale({ ...parameters, body }, this.#call);
         return;
       } catch (error) {
-        // Whatever became of it: reading it again tells.
+        // The update may or may not have been applied; the next read shows which.
         if (!isPassing(error) || attempt >= triesMax) throw problemOf(error);
         await this.#rest(attempt);
       }
@@ -177,7 +178,7 @@ class StatefulSetProvisioner implements Provisioner {
 
 type ObservableMaker = new <T>(promise: Promise<T>) => Observable<T>;
 
-/** Options of a call that is given up in time; by itself the client would wait for minutes. */
+/** Returns call options with a timeout. By default the client waits for minutes. */
 function limitedCall(Observable: ObservableMaker, timeoutMs: number): ConfigurationOptions {
   const limit = {
     pre: (context: RequestContext): Observable<RequestContext> => {
@@ -189,9 +190,9 @@ function limitedCall(Observable: ObservableMaker, timeoutMs: number): Configurat
   return { middleware: [limit], middlewareMergeStrategy: 'append' };
 }
 
-/** @throws Error when it is no number of pods. */
+/** @throws Error if the replica count is out of range. */
 function replicasOf({ spec }: V1Scale): number {
-  // The API leaves out a zero.
+  // The API omits a zero.
   const replicas = spec?.replicas ?? 0;
   if (!Number.isInteger(replicas) || replicas < 0 || replicas > replicasMax) {
     throw new Error(`the API server reports ${replicas} replicas`);
@@ -199,14 +200,14 @@ function replicasOf({ spec }: V1Scale): number {
   return replicas;
 }
 
-/** The status of an answer; undefined when there was none. */
+/** Returns the HTTP status of an error, or undefined if there was no response. */
 function statusOf(error: unknown): number | undefined {
   const { code } = error as { readonly code?: unknown };
-  // An exception of the platform has a small number there.
+  // A DOMException also has a numeric `code`, below 100.
   return typeof code === 'number' && code >= 100 ? code : undefined;
 }
 
-/** Whether the same may go well a moment later: a conflict, too many requests, a server or a network in trouble. */
+/** Returns true if a retry may succeed: after a conflict, throttling, a server error or a network error. */
 function isPassing(error: unknown): boolean {
   const status = statusOf(error);
   return status === undefined || status === 409 || status === 429 || status >= 500;
@@ -223,7 +224,7 @@ function problemOf(error: unknown): Error {
   return new Error(`the API server answered ${status}${detailOf(error)}${advice}`);
 }
 
-/** What the server says of it, if it does. */
+/** Returns the API server's error message, if there is one. */
 function detailOf(error: unknown): string {
   const { body } = error as { readonly body?: unknown };
   try {

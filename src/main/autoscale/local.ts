@@ -1,6 +1,6 @@
 /**
- * The provisioner of `dure dev --autoscale`: nodes are processes of its crew. A process more is hired and joins by
- * itself; one that has left ends by itself, and the crew lets it go.
+ * The provisioner of `dure dev --autoscale`: nodes are child processes of the supervisor. A new process joins
+ * the cluster by itself, and a decommissioned one exits by itself.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -13,7 +13,7 @@ import { Lookout } from './metrics-poller.ts';
 import type { Instance, Provisioner } from './provisioner.ts';
 import type { AutoscaleConfig } from './settings.ts';
 
-/** How long a process that left may take to end, milliseconds. */
+/** Time allowed for a decommissioned node's process to exit, in milliseconds. */
 const endMs = 15_000;
 
 type CrewPart = Pick<Crew, 'hands' | 'isStopping' | 'hire' | 'settledIn'>;
@@ -45,7 +45,10 @@ export class CrewProvisioner implements Provisioner {
     if (!isGone) throw new Error(`the process of ${id} has not exited yet`);
   }
 
-  /** Without newcomers that ended before they were taken in. Those that were are told from then on by their loss. */
+  /**
+   * Returns the children, except joining nodes that exited before they became ready. Marks ready ones as
+   * joined, so that their exit is reported as a failure from then on.
+   */
   #hands(): readonly Hand[] {
     const hands = this.#crew.hands.filter(({ isGone, isReady }) => isReady || !isGone);
     for (const hand of hands) if (hand.isReady) this.#crew.settledIn(hand);
@@ -60,7 +63,7 @@ export interface LocalAutoscale {
 
 const lookTimeoutMs = 2000;
 
-/** Lets the crew grow and shrink with the load, until the signal. */
+/** Scales the supervised cluster with its load until `signal` is aborted. */
 export async function scaleCrew(
   crew: Crew,
   { config, dryRun }: LocalAutoscale,

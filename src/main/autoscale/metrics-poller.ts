@@ -1,8 +1,8 @@
 /**
- * The lookout: asks every member of a cluster over HTTP for its topology and its metrics, again and again.
+ * Polls every member of a cluster over HTTP for its topology and metrics.
  *
- * It is told one address or a few to begin with; from then on it keeps the addresses that the topology names, so
- * that it goes on when those it began with are gone. Of several answers the one of the highest epoch counts.
+ * The poller starts from seed addresses and then uses the addresses in the topology, so it outlives the
+ * seeds. If the responses differ, the topology with the highest epoch wins.
  */
 
 import { type Reading, readMetrics } from '../../autoscale/samples.ts';
@@ -19,47 +19,46 @@ import {
   wholeText,
 } from '../common/http-call.ts';
 
-/** What was seen at one moment. */
+/** The result of one poll. */
 export interface Sight {
-  /** The newest that anybody told; undefined when nobody did. */
+  /** The topology with the highest epoch; undefined if no node responded. */
   readonly topology: TopologyAnswer | undefined;
-  /** All that was told, by the node that told it. */
+  /** Each responding node's topology, by node ID. */
   readonly topologies: ReadonlyMap<string, TopologyAnswer>;
-  /** By node; of those that answered. */
+  /** Each responding node's metrics, by node ID. */
   readonly readings: ReadonlyMap<string, Reading>;
-  /** Who did not answer, and why. */
+  /** One error message for each address that did not respond. */
   readonly problems: readonly string[];
 }
 
 export interface LookoutOptions {
-  /** `host:httpPort`, at least one. */
+  /** At least one `host:httpPort`. */
   readonly seeds: readonly string[];
-  /** For each answer. */
+  /** Timeout of each request. */
   readonly timeoutMs: number;
-  /** Undefined for none. */
   readonly login: Login | undefined;
 }
 
-/** The topology is chosen by Paxos, which may take several rounds when nodes are slow. */
+/** A topology change is agreed by Paxos, which may take several rounds when nodes are slow. */
 const changeTimeoutMs = 30_000;
 const answerLengthMax = 4 * 1024 * 1024;
-/** Members beyond are not asked. */
+/** Addresses beyond this number are not polled. */
 const addressesMax = 1024;
 
 export class Lookout {
   readonly #options: LookoutOptions;
-  /** Of the members, by id, as of the last topology. */
+  /** HTTP addresses by member ID, from the latest topology. */
   #addresses: ReadonlyMap<string, string> = new Map();
 
   constructor(options: LookoutOptions) {
     this.#options = options;
   }
 
-  /** Asks everybody. Never rejects: who does not answer is missing. */
+  /** Polls all members. Never rejects: unresponsive members are absent from the result. */
   async look(): Promise<Sight> {
     const asked = new Set(this.#addresses.values());
     let told = await this.#askAll([...asked]);
-    // The seeds are asked only when nobody else answers: they may be long gone.
+    // Use the seeds only if no known member responds, since they may have left long ago.
     if (told.every(({ topology }) => topology === undefined)) {
       const seeds = this.#options.seeds.filter((seed) => !asked.has(seed));
       for (const seed of seeds) asked.add(seed);
@@ -74,8 +73,9 @@ export class Lookout {
   }
 
   /**
-   * Asks a member that stays to let `id` go. Done when the first epoch of that is chosen.
-   * @throws Error in words for people.
+   * Asks another member to decommission `id`. Resolves when the first epoch of the change has been agreed.
+   *
+   * @throws Error with a message for the operator.
    */
   async leave(id: string): Promise<void> {
     const others = [...this.#addresses].filter(([member]) => member !== id);
@@ -84,7 +84,7 @@ export class Lookout {
     const call = { path, method: 'POST', timeoutMs: changeTimeoutMs } as const;
     const nodes = others.map(([member, address]) => ({ id: member, address }));
     const taken = await askInTurn(nodes, call, this.#options.login);
-    // If somebody may have taken the request all the same, the next look shows.
+    // If the request was accepted despite the error, the next poll shows it.
     if ('problems' in taken) throw new Error(taken.problems.at(-1));
   }
 
@@ -93,7 +93,7 @@ export class Lookout {
   }
 }
 
-/** What one address answered. */
+/** The response from one address. */
 interface Told {
   readonly topology: TopologyAnswer | undefined;
   readonly reading: Reading | undefined;
@@ -104,7 +104,7 @@ async function askOne(address: string, { timeoutMs, login }: LookoutOptions): Pr
   const tls = typeof login === 'object' ? login.tls : undefined;
   try {
     const [topology, metrics] = await Promise.all([
-      // It names the addresses that the password is sent to, so it needs the same protection.
+      // The topology lists the addresses that the password is sent to, so it needs the same protection.
       text(address, '/v1/topology', { timeoutMs, login: { tls }, isSecret: hasCredentials(login) }),
       text(address, '/metrics', { timeoutMs, login: { tls } }),
     ]);
@@ -120,7 +120,7 @@ async function askOne(address: string, { timeoutMs, login }: LookoutOptions): Pr
   }
 }
 
-/** @throws Error when it is not answered with 200. */
+/** Returns the body of a GET response. @throws Error unless the status is 200. */
 async function text(address: string, path: string, call: HttpCall): Promise<string> {
   const response = await httpCall(address, path, call);
   const body = await wholeText(response, answerLengthMax);
@@ -133,7 +133,7 @@ function refusalWords(status: number, body: string): string {
     const { detail } = JSON.parse(body) as Partial<ProblemBody>;
     if (typeof detail === 'string') return `${detail} (HTTP ${status})`;
   } catch {
-    // Not one of our problems: the status must do.
+    // Not a Dure problem document: report only the status.
   }
   return `it answered HTTP ${status}`;
 }

@@ -1,13 +1,13 @@
 /**
- * What the autoscaler shows of itself over HTTP: whether it still looks, its figures for Prometheus, and its log.
+ * The autoscaler's HTTP endpoints: liveness, Prometheus metrics and the decision log.
  *
- * | Path           | Answer                                                                    |
+ * | Path           | Response                                                                  |
  * |----------------|---------------------------------------------------------------------------|
- * | `/health/live` | 200 while it looks; 503 when the last look was too long ago               |
- * | `/metrics`     | nodes, measures, decisions and deeds, Prometheus text format              |
- * | `/decisions`   | the log of decisions, newest last, as JSON                                |
+ * | `/health/live` | 200, or 503 if the last poll was too long ago                             |
+ * | `/metrics`     | nodes, load signals, decisions and actions, in the Prometheus text format |
+ * | `/decisions`   | the decision log as JSON, newest last                                     |
  *
- * It only tells, and changes nothing, so it asks for no password; by default it listens on no port.
+ * All are read-only and unauthenticated. By default the autoscaler listens on no port.
  */
 
 import { createServer, type Server, type ServerResponse } from 'node:http';
@@ -19,18 +19,21 @@ import { decisionJson } from './decision-lines.ts';
 
 export interface PageOptions {
   readonly log: DecisionLog;
-  /** It counts as dead when it has not looked for so long, milliseconds. */
+  /** The liveness check fails after this many milliseconds without a poll. */
   readonly silenceMsMax: number;
 }
 
-/** Where to listen. */
 export interface ListenAddress {
-  /** Undefined for all addresses, of IPv4 and of IPv6 where there is any. */
+  /** Undefined for all interfaces: IPv4, and IPv6 if available. */
   readonly host: string | undefined;
   readonly port: number;
 }
 
-/** `host:port`, `[::1]:port`, `*:port` for all addresses, or `:port` for this machine alone. @throws Error in words for people */
+/**
+ * Parses `host:port`, `[::1]:port`, `*:port` (all interfaces) or `:port` (loopback).
+ *
+ * @throws Error with a message for the operator.
+ */
 export function listenAddressOf(text: string): ListenAddress {
   const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^:[\]\s]*)):(\d{1,5})$/.exec(text);
   const port = Number(match?.[3]);
@@ -80,7 +83,7 @@ export class AutoscalePage {
     });
   }
 
-  /** It looked once more. */
+  /** Records a poll and its decision. */
   looked({ action, nodes, measures }: Decision): void {
     this.#lookedAt = performance.now();
     this.#nodes.set(nodes);
@@ -89,7 +92,7 @@ export class AutoscalePage {
     for (const { name, value, target, ratio, ratioOneLess } of measures) {
       const figures = { value, target, ratio, ratioOneLess };
       for (const [of, figure] of Object.entries(figures)) {
-        // What nobody knows is no sample, rather than a lie.
+        // Omit the sample of an unknown value.
         if (!Number.isNaN(figure)) this.#measures.set({ measure: name, of }, figure);
       }
     }
@@ -99,7 +102,7 @@ export class AutoscalePage {
     this.#deeds.inc({ action, outcome: error === '' ? 'ok' : 'failed' });
   }
 
-  /** @returns the port. @throws Error when it cannot be had */
+  /** Starts listening and returns the port. @throws Error if the address cannot be bound. */
   async listen({ host, port }: ListenAddress): Promise<number> {
     const server = createServer((request, response) => {
       this.#answer(request.url ?? '', response).catch(() => response.destroy());

@@ -1,9 +1,10 @@
 /**
- * `dure autoscale pod-start`: what a new pod of Kubernetes does with the volume it finds, before its node starts.
+ * `dure autoscale pod-start`: prepares a Kubernetes pod's volume before its node starts.
  *
- * A volume outlives the pods that use it. If its last one left the cluster, the node gave away all it held: what is on
- * the disk belongs to nobody, and a node that starts on it is refused. So it is emptied, and the node joins anew. A
- * disk whose node was removed, or was never done with leaving, may hold what nobody else has, and is left alone.
+ * A volume outlives its pods. If its last node was decommissioned, all of its data has been transferred, and
+ * the cluster would reject a node that starts from it. The volume is therefore emptied, and the node joins as
+ * a new one. The volume of a node that was removed, or did not finish decommissioning, may hold the only copy
+ * of some data and is left untouched.
  */
 
 import { existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
@@ -20,17 +21,17 @@ import { notedMembers } from '../process/identity-file.ts';
 import { isOfEarlierRelease } from '../process/open-storage.ts';
 
 export interface PodStartOptions {
-  /** The id of the node: the name of the pod. */
+  /** The node ID, which is the pod name. */
   readonly id: string;
   readonly dataDir: string;
 }
 
-/** Empties the directory of a node that has left. @returns whether it did */
+/** Empties the data directory if its node has been decommissioned. Returns true if it did. */
 export async function emptyIfLeft({ id, dataDir }: PodStartOptions, out: Output): Promise<boolean> {
-  // Under this name the database is known to be nobody's, should this process be ended half-way.
+  // The database is first renamed to `left`, so that an interrupted deletion is resumed on the next start.
   const left = join(dataDir, 'left');
   if (!existsSync(left)) {
-    // Tells most of them apart without opening the database.
+    // The members file settles most cases without opening the database.
     const noted = notedMembers({ dataDir });
     if (noted === undefined || noted.members.some((member) => member.id === id)) return false;
     const topology = await topologyIn(dataDir);
@@ -38,7 +39,7 @@ export async function emptyIfLeft({ id, dataDir }: PodStartOptions, out: Output)
     const database = isOfEarlierRelease({ dataDir }) ? levelDbDirectory(dataDir) : storeDirectory(dataDir);
     renameSync(database, left);
   }
-  // A volume may bring a folder that belongs to the system.
+  // `lost+found` belongs to the file system.
   const others = readdirSync(dataDir).filter((name) => name !== 'left' && name !== 'lost+found');
   for (const name of [...others, 'left']) rmSync(join(dataDir, name), { recursive: true, force: true });
   out.write(`${id} had left the cluster and transferred its data: ${dataDir} was emptied\n`);

@@ -1,9 +1,9 @@
 /**
- * `dure pod-stop`: what a pod of Kubernetes does before it ends. Kubernetes ends pods for two reasons that look
- * alike from within: to put another one in its place (an update, a machine that is emptied), and because there are
- * to be fewer. In the second case the node must give away what it holds, or the cluster is short of a replica.
+ * `dure pod-stop`: the preStop hook of a Kubernetes pod. Kubernetes stops a pod either to replace it (a
+ * rolling update, a drained machine) or to scale in, and the pod is not told which. When scaling in, the node
+ * must be decommissioned, or the cluster loses a replica.
  *
- * Which it is, the size of the StatefulSet tells: a pod whose ordinal is not below it will not come back.
+ * The size of the StatefulSet distinguishes the two: a pod whose ordinal is not below it will not come back.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -14,19 +14,21 @@ import { Lookout } from './metrics-poller.ts';
 import type { Provisioner } from './provisioner.ts';
 
 export interface PodStopOptions extends SeedOptions {
-  /** The id of this node: the name of the pod. */
+  /** The node ID, which is the pod name. */
   readonly id: string;
   readonly statefulSet: string;
-  /** Empty: that of the pod. */
+  /** If empty, the pod's namespace. */
   readonly namespace: string;
 }
 
 const lookTimeoutMs = 2000;
 const pollMsDefault = 1000;
-/** No member answers, this node included, for so many looks: then its process has ended already. */
+/**
+ * After this many polls without a response from any member, this node's process is assumed to have exited.
+ */
 const silentLooksMax = 10;
 
-/** @returns the exit code: 0 when this node has left, else the pod stays one of them. */
+/** Returns the exit code: 0 if the node has left the cluster. Otherwise it remains a member. */
 export async function runPodStop(
   options: PodStopOptions,
   out: Output = process.stdout,
@@ -50,10 +52,11 @@ export async function runPodStop(
 }
 
 /**
- * Lets a node leave if its instance is one too many, and waits until it has. However long that takes: whoever ends
- * the pod says how long it may.
- * @returns false if it is not one too many, or not any more before it begins
- * @throws Error when the provisioner does not say, or no member answers
+ * Decommissions a node if its instance is surplus, and waits until it has left. There is no timeout: the
+ * pod's termination grace period is the limit.
+ *
+ * @returns false if the instance is not surplus, or is wanted again before decommissioning begins
+ * @throws Error if the provisioner cannot list the instances, or no member responds
  */
 export async function leaveIfExtra(
   id: string,
@@ -82,7 +85,7 @@ export async function leaveIfExtra(
     isLeaving ||=
       words === leaves(id) || (topology?.change?.kind === 'leave' && topology.change.nodes.includes(id));
     await delay(pollMs);
-    // Several may wait for their turn, and the number that sent them away may have been a mistake, set right since.
+    // Several pods may be queued to leave, and the scale-in may have been reverted meanwhile.
     if (!isLeaving && (await isWanted().catch(() => false))) return false;
   }
 }

@@ -1,30 +1,33 @@
 /**
- * A provisioner: what makes nodes and takes them away. Local processes (`dure dev --autoscale`) and a StatefulSet of
- * Kubernetes are two; both stand behind this one interface.
+ * The interface through which the autoscaler creates and deletes nodes. It is implemented for local processes
+ * (`dure dev --autoscale`) and for a Kubernetes StatefulSet.
  *
- * It knows of instances (processes, pods), not of members. A new instance joins the cluster by itself, and one is
- * taken away only after it has left: that is for the autoscaler to see to.
+ * A provisioner manages instances (processes, pods), not members. A new instance joins the cluster by itself.
+ * The autoscaler must delete an instance only after its node has left.
  */
 
-/** A process or pod that is a node, is to become one, or was one. */
+/** A process or pod that runs a current, future or former member. */
 export interface Instance {
-  /** The id of the node. */
+  /** The node ID. */
   readonly id: string;
-  /** Whether this one can be taken away now, without another one. */
+  /** Whether it can be deleted without first deleting another instance. */
   readonly removable: boolean;
 }
 
-/** All of it may be asked again after a crash or a failure: what is done already is not done twice. */
+/**
+ * All methods are idempotent, so they can be retried after a crash or an error. They throw errors with
+ * messages for the operator.
+ */
 export interface Provisioner {
-  /** For people: `StatefulSet shop/dure`. */
+  /** Display name, such as `StatefulSet shop/dure`. */
   readonly name: string;
-  /** Every instance there is or is to be, the oldest first. @throws Error in words for people. */
+  /** Returns all existing and requested instances, oldest first. */
   list(): Promise<readonly Instance[]>;
   /**
-   * Sees to it that there is one more than `instances` tells; done when that is asked for, not when it runs.
-   * @returns the id of the node there will be. @throws Error in words for people.
+   * Ensures that there is one instance more than in `instances`, and returns its node ID. Resolves once the
+   * instance has been requested, not when it is running.
    */
   add(instances: readonly Instance[]): Promise<string>;
-  /** Takes away an instance that is no member any more. @throws Error in words for people. */
+  /** Deletes an instance whose node is no longer a member. */
   remove(id: string): Promise<void>;
 }

@@ -1,6 +1,6 @@
 /**
- * The settings of the autoscaler as flags, variables and a YAML file, one table for all of them: `dure autoscale`
- * and `dure dev --autoscale` take them, and the table in docs/operating/autoscaling.md is made from it.
+ * The autoscaler's settings. One table defines their flags, environment variables and YAML keys for
+ * `dure autoscale` and `dure dev --autoscale`, and generates the table in docs/operating/autoscaling.md.
  */
 
 import { readFileSync } from 'node:fs';
@@ -10,18 +10,18 @@ import { type Problem, suggestion } from '../config/sources.ts';
 import { bytes, duration, integer, type Kind, number, show } from '../config/values.ts';
 
 export interface AutoscaleConfig extends AutoscaleSettings {
-  /** Between two looks at the cluster. */
+  /** Interval between polls of the cluster. */
   readonly intervalMs: number;
 }
 
 export interface AutoscaleSettingInfo {
-  /** In the YAML file. */
+  /** The key in the YAML file. */
   readonly name: keyof AutoscaleConfig;
-  /** After the two dashes. */
+  /** Without the leading dashes. */
   readonly flag: string;
   readonly variable: string;
   readonly expected: string;
-  /** The default as it would be written. */
+  /** The default, as a user would write it. */
   readonly fallback: string;
   readonly description: string;
 }
@@ -89,16 +89,16 @@ export const AUTOSCALE_SETTINGS: readonly AutoscaleSettingInfo[] = names.map((na
 });
 
 export interface AutoscaleSources {
-  /** Path of a YAML file; empty for none. */
+  /** Path of a YAML file, or empty. */
   readonly file: string;
-  /** By flag without dashes. */
+  /** By flag name, without dashes. */
   readonly flags: ReadonlyMap<string, string>;
   readonly environment: Readonly<Record<string, string | undefined>>;
 }
 
-/** Reads the settings; a flag counts before a variable, a variable before the file. Never throws. */
+/** Loads the settings. Flags override environment variables, which override the file. Never throws. */
 export function loadAutoscale(sources: AutoscaleSources): {
-  /** Undefined when there are problems. */
+  /** Undefined if there are problems. */
   readonly config: AutoscaleConfig | undefined;
   readonly problems: readonly Problem[];
 } {
@@ -144,7 +144,7 @@ function readFile(path: string, problems: Problem[]): Readonly<Record<string, un
   return {};
 }
 
-/** A number, or text with a unit. */
+/** Converts numeric text to a number. Other text, such as a value with a unit, is returned unchanged. */
 function readText(text: string): unknown {
   return text.trim() !== '' && Number.isFinite(Number(text)) ? Number(text) : text;
 }

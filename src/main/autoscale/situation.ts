@@ -1,16 +1,16 @@
 /**
- * What is under way, made out from what can be seen: the topology and the instances of the provisioner. So an
- * autoscaler that was ended half-way through a change goes on where it was when it is started again, and never asks
- * for the same thing twice.
+ * Derives the change in progress from the topology and the provisioner's instances. Since it uses observed
+ * state, an autoscaler that restarts during a change resumes it and does not request it twice.
  *
- * | an instance is          | and                                  | so                                   |
- * |-------------------------|--------------------------------------|--------------------------------------|
- * | a member                | nothing changes                      | all is well                          |
- * | no member               | the last change let it go            | it is taken away, if it can be       |
- * | no member               | otherwise                            | it is waited for: it joins by itself |
+ * | The instance is | and                        | Action                    |
+ * |-----------------|----------------------------|---------------------------|
+ * | a member        | the topology is steady     | none                      |
+ * | not a member    | it left in the last change | delete it, if removable   |
+ * | not a member    | otherwise                  | wait: it joins by itself  |
  *
- * Where ids come again (the pods of a StatefulSet), an instance asked for anew looks like the one that left under the
- * same name. Whoever asked knows (`asked`); if it was ended since, the new one is taken away and asked for again.
+ * Where IDs are reused (the pods of a StatefulSet), a newly requested instance looks like the one that left
+ * under the same name. `requested` tells them apart. If the autoscaler has restarted since, the new instance
+ * is deleted and requested again.
  */
 
 import { durationWords } from '../../base/words.ts';
@@ -19,20 +19,20 @@ import type { Sight } from './metrics-poller.ts';
 import type { Instance } from './provisioner.ts';
 
 export interface Situation {
-  /** In words; empty when nothing is under way. How far it is, in words too. */
+  /** Descriptions of the change in progress and of its progress; empty if there is none. */
   readonly underWay: string;
   readonly progress: string;
-  /** An instance that has left the cluster and is to be taken away; empty for none. */
+  /** The ID of an instance that has left the cluster and should be deleted, or empty. */
   readonly left: string;
-  /** Why a change cannot be made now, in words; empty when it can. */
+  /** Why no change can start now, or empty. */
   readonly obstacle: string;
 }
 
 const nothing: Situation = { underWay: '', progress: '', left: '', obstacle: '' };
 
 /**
- * @param asked instances asked for, and the epoch at the time
- * @param now wall milliseconds
+ * @param requested the requested instances, with the epoch of each request
+ * @param now wall-clock time in milliseconds
  */
 export function situationOf(
   sight: Sight,
@@ -55,7 +55,7 @@ export function situationOf(
   if (left !== undefined) {
     return { ...nothing, underWay: `${left.id} has left and is being removed`, left: left.id, obstacle };
   }
-  // One that has left and cannot be taken away before another one is no reason to wait.
+  // Do not wait for an instance that has left but is not yet removable.
   const coming = strangers.filter((instance) => !isGone(instance)).map(({ id }) => id);
   const underWay = coming.length === 0 ? '' : `waiting for ${coming.join(', ')} to join`;
   return { ...nothing, underWay, obstacle };

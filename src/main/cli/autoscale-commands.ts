@@ -1,4 +1,4 @@
-/** `dure autoscale` on the command line, and the settings of the autoscaler as options of any command. */
+/** Defines `dure autoscale`, the pod hooks, and the autoscaler's flags, which `dure dev` shares. */
 
 import { Command, Option } from 'commander';
 import type { LocalAutoscale } from '../autoscale/local.ts';
@@ -7,7 +7,7 @@ import { EXIT } from '../common/exit-codes.ts';
 import type { Problem } from '../config/sources.ts';
 import { addSeedOptions, endWithReader, type Given, seedOptionsOf } from './options.ts';
 
-/** Adds a flag for each setting of the autoscaler. */
+/** Adds a flag for each autoscaler setting. */
 export function addAutoscaleSettings(command: Command): Command {
   for (const { flag, description, fallback } of AUTOSCALE_SETTINGS) {
     const option = new Option(`--${flag} <value>`, `${description} (default: ${fallback})`);
@@ -18,7 +18,7 @@ export function addAutoscaleSettings(command: Command): Command {
   );
 }
 
-/** The settings of the autoscaler among a command's options, by flag. */
+/** Returns the autoscaler settings given on the command line, by flag name. */
 export function autoscaleFlagsOf(command: Command): Map<string, string> {
   const given = command.opts<Given>();
   const flags = new Map<string, string>();
@@ -30,7 +30,10 @@ export function autoscaleFlagsOf(command: Command): Map<string, string> {
   return flags;
 }
 
-/** What the options of `dure dev` say of autoscaling; undefined for none. */
+/**
+ * Reads the autoscaling options of `dure dev`. `autoscale` is undefined if autoscaling is off or
+ * misconfigured.
+ */
 export function localAutoscaleOf(command: Command): {
   readonly autoscale: LocalAutoscale | undefined;
   readonly problems: readonly Problem[];
@@ -84,7 +87,7 @@ export function autoscaleCommand(): Command {
   });
 }
 
-/** For the chart: the counterpart of `pod-stop`. */
+/** The counterpart of `pod-stop`, used by the Helm chart. */
 function podStartCommand(): Command {
   return new Command('pod-start')
     .description('pod start hook: empty the data directory if its node has been decommissioned')

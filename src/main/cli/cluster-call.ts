@@ -1,8 +1,8 @@
 /**
- * A command asks a node for something by the data API and reads what it answers, or why it does not, in words.
+ * Calls the HTTP data API on behalf of a CLI command, and turns failures into messages.
  *
- * Any node takes a change and brings it to the others, so a command asks one after another until one takes it, or says
- * that it may have: then nobody else is asked.
+ * Any node can accept a change and propagate it, so nodes are tried in order until one accepts. If an outcome
+ * is unknown, no further node is tried.
  */
 
 import type { ProblemBody } from '../../http/api/problem.ts';
@@ -18,7 +18,7 @@ import { findSeeds, loginOf, nobodyWords, type Output, type SeedOptions } from '
 import { lookAtCluster, type NodeLook } from './status-fetch.ts';
 
 const lookTimeoutMs = 2000;
-/** A node waits some seconds for the others. */
+/** A node may wait several seconds for its peers. */
 const changeTimeoutMs = 15_000;
 
 export interface NodeCall {
@@ -27,15 +27,16 @@ export interface NodeCall {
   readonly body?: unknown;
   /** See `HttpCall`. */
   readonly isSecret?: boolean;
-  /** 2 s for GET and 15 s for the others if left out. */
+  /** Default: 2 s for GET, 15 s otherwise. */
   readonly timeoutMs?: number;
-  /** The command of the Redis port that does the same, for the advice. */
+  /** The equivalent Redis command, suggested if the data API is unavailable. */
   readonly byHand?: string;
 }
 
 /**
- * The nodes, and who asks them; undefined if none answers, and it was said why.
- * @param command as it is typed, for the advice
+ * Discovers the nodes and resolves the login. If no node responds, prints an error and returns undefined.
+ *
+ * @param command the subcommand to name in the error message
  */
 export async function nodesOf(
   options: SeedOptions,
@@ -53,7 +54,7 @@ export async function nodesOf(
   return undefined;
 }
 
-/** What a node answered: its words where it refused, and whether another one may be asked the same. */
+/** A node's response: the body, or an error message and whether the call may be retried on another node. */
 export type Reply<T> = { readonly body: T } | { readonly problem: string; readonly mayAskAnother: boolean };
 
 export async function askNode<T>(
@@ -92,10 +93,10 @@ export async function askNode<T>(
   }
 }
 
-/** Whoever took it, and the answer; or why nobody did, a line each: none where nobody was asked. */
+/** The node that accepted a call and its response, or one error message for each node tried. */
 export type Taken<T> = { readonly id: string; readonly body: T } | { readonly problems: readonly string[] };
 
-/** Asks one after the other until one takes it, or may have. */
+/** Tries the nodes in order until one accepts the call, or fails in a way that rules out a retry. */
 export async function askInTurn<T>(
   nodes: Iterable<Pick<NodeLook, 'id' | 'address'>>,
   call: NodeCall,
@@ -111,7 +112,7 @@ export async function askInTurn<T>(
   return { problems };
 }
 
-/** @param isShown a password was sent along */
+/** Converts an error response into a message. */
 function refusal(
   who: string,
   status: number,
@@ -126,13 +127,13 @@ function refusal(
       : 'the cluster requires a password: pass its configuration with --config, or set DURE_PASSWORD';
     return { problem, mayAskAnother: false };
   }
-  // Without the data API the page itself is missing, and says so in other words.
+  // If the data API is disabled, the route itself is missing.
   if (status === 404 && (code === undefined || code === 'no-such-page')) {
     const words = 'does not serve the data API (http.api), or runs an older version';
     const advice = byHand === undefined ? '' : `; ${byHand} at its Redis port does the same`;
     return { problem: `${who} ${words}${advice}`, mayAskAnother: true };
   }
-  // Why something cannot be is not the node's fault.
+  // An invalid request is not the node's fault, so do not name the node.
   if (code === 'invalid') return { problem: String(detail), mayAskAnother: false };
   return { problem: `${who}: ${detail ?? `HTTP ${status}`}`, mayAskAnother };
 }

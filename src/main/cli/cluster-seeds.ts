@@ -1,6 +1,7 @@
 /**
- * Whom a command asks first: a node that was named, the members of a configuration, the nodes of `dure dev`,
- * or the address a first node has by default. From there on the nodes name each other (`status-fetch.ts`).
+ * Finds the seed addresses and the login of a CLI command. Seeds are, in order of precedence: `--node`, the
+ * members in a configuration file, the nodes of `dure dev`, or the default address. The other members are
+ * discovered through the seeds (`status-fetch.ts`).
  */
 
 import { join, resolve } from 'node:path';
@@ -11,22 +12,22 @@ import { withoutLineEnd } from '../config/text.ts';
 import { readClusterFile } from '../dev/files.ts';
 import type { ClusterLook } from './status-fetch.ts';
 
-/** What says whom to ask first. */
+/** Options that select the cluster and the login. */
 export interface SeedOptions {
-  /** `host:httpPort`, or empty: look for it. */
+  /** `host:httpPort`, or empty to use the other options. */
   readonly node: string;
-  /** A configuration file that names the members, or empty. */
+  /** Path of a configuration file that lists the members, or empty. */
   readonly config: string;
-  /** The directory of `dure dev`. */
+  /** The data directory of `dure dev`. */
   readonly dataDir: string;
-  /** Whose rights count; empty for the default user. */
+  /** The user to authenticate as; empty for the default user. */
   readonly user?: string;
   /** TLS files named by flags or variables. They override those of the configuration. */
   readonly tls?: Pick<CallTls, 'authorityFile' | 'certificateFile' | 'keyFile'>;
   readonly environment: NodeJS.ProcessEnv;
 }
 
-/** Where a command writes to: a terminal or not. */
+/** An output stream, which may be a terminal. */
 export interface Output {
   readonly isTTY?: boolean;
   readonly columns?: number;
@@ -35,7 +36,7 @@ export interface Output {
 
 const defaultAddress = '127.0.0.1:8371';
 
-/** The addresses to ask first, `host:port`; undefined if that cannot be known, and it was said why. */
+/** Returns the seeds as `host:port`. On failure, prints an error and returns undefined. */
 export function findSeeds(options: SeedOptions, complain: Output): readonly string[] | undefined {
   try {
     return seedsOf(options);
@@ -45,15 +46,16 @@ export function findSeeds(options: SeedOptions, complain: Output): readonly stri
   }
 }
 
-/** The directory of the `dure dev` whose nodes are asked; undefined if others are. */
+/** Returns the data directory of `dure dev` if the options select that cluster, otherwise undefined. */
 export function devDirectory({ node, config, dataDir }: SeedOptions): string | undefined {
   const directory = resolve(dataDir);
   return node === '' && config === '' && readClusterFile(directory) !== undefined ? directory : undefined;
 }
 
 /**
- * Who asks: by the address of the node (`http://user:password@host:port`), else by `--user` and the environment, or with the
- * password of a configuration. Undefined if there are neither credentials nor TLS settings.
+ * Returns the login: credentials from the node's URL (`http://user:password@host:port`), otherwise from
+ * `--user` and the environment or the configuration. Returns undefined if there are neither credentials nor
+ * TLS settings.
  */
 export function loginOf(options: SeedOptions): Login | undefined {
   const config = configOf(options);
@@ -66,7 +68,7 @@ export function loginOf(options: SeedOptions): Login | undefined {
   return user === '' ? password : credentials;
 }
 
-/** The password of the cluster, as the environment or a configuration says; undefined for none. */
+/** Returns the password from the environment or else the configuration, if there is one. */
 function passwordOf({ environment }: SeedOptions, config: NodeConfig | undefined): string | undefined {
   const given = environment.DURE_PASSWORD;
   return given !== undefined && given !== '' ? withoutLineEnd(given) : config?.password;
@@ -77,18 +79,18 @@ function tlsOf({ node, tls }: SeedOptions, config: NodeConfig | undefined): Call
   return { ...callTlsOf(config?.tls), ...tls, ...(isAsked ? { requiredFor: 'all' } : {}) };
 }
 
-/** The configuration that was named, or that of the first node of `dure dev`. */
+/** Loads the given configuration, or that of the first node of `dure dev`. */
 function configOf({ config, dataDir, environment }: SeedOptions): NodeConfig | undefined {
   try {
     const file = config === '' ? readClusterFile(resolve(dataDir))?.nodes[0]?.config : config;
     return file === undefined ? undefined : loadConfig({ file, flags: new Map(), environment }).config;
   } catch {
-    // Whoever needs it is told so by the node.
+    // If a password is required, the node's response says so.
     return undefined;
   }
 }
 
-/** What is said when none of them answers. @param command to ask another one, as it is typed */
+/** Formats the error for when no seed responds. @param command the subcommand to suggest */
 export function nobodyWords({ problems }: Pick<ClusterLook, 'problems'>, command: string): string {
   const lines = problems.map((problem) => `  ${problem}\n`).join('');
   return (
@@ -97,7 +99,7 @@ export function nobodyWords({ problems }: Pick<ClusterLook, 'problems'>, command
   );
 }
 
-/** @throws Error with words for the user. */
+/** @throws Error with a message for the user. */
 function seedsOf({ node, config, dataDir, environment }: SeedOptions): readonly string[] {
   if (node !== '') return [addressOf(node)];
   if (config !== '') return seedsOfConfig(config, environment);
@@ -119,7 +121,7 @@ function seedsOfConfig(path: string, environment: NodeJS.ProcessEnv): readonly s
   return asked;
 }
 
-/** `host:port`, `[::1]:port`, `:port` or a URL of it. */
+/** Parses `host:port`, `[::1]:port` or `:port`, optionally as a URL. */
 function addressOf(node: string): string {
   const bare = node.replace(/^https?:\/\/(?:[^@/]*@)?/, '').replace(/\/.*$/, '');
   const match = /^(|[^:[\]\s]+|\[[0-9a-fA-F:.]+\]):(\d{1,5})$/.exec(bare);

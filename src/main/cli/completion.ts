@@ -1,8 +1,10 @@
 /**
- * `dure completion bash | zsh | fish`: a script by which a shell completes commands, flags and their values.
+ * `dure completion bash | zsh | fish`: generates a shell script that completes commands, flags and their
+ * values.
  *
- * It is made from the commands themselves, as `--help` is, so no flag can be missing. The script finds out behind which command one
- * is (`/node/leave`) and has its words ready: nothing is started while somebody types.
+ * Like `--help`, the script is generated from the command definitions, so no flag can be missing. It
+ * determines the current subcommand (`/node/leave`) and contains all candidates, so completion starts no
+ * process.
  */
 
 import type { Command, Help, Option } from 'commander';
@@ -11,18 +13,18 @@ import { SETTINGS } from '../config/schema.ts';
 export const SHELLS = ['bash', 'zsh', 'fish'] as const;
 export type Shell = (typeof SHELLS)[number];
 
-/** What may follow a flag: some words, files, directories, or anything (of which nothing is known). */
+/** Candidates for a flag's value: a fixed list, files, directories, or unknown. */
 type Values = readonly string[] | 'files' | 'directories' | 'anything';
 
 interface Flag {
-  /** `--config`, and `-c`. */
+  /** The long name and then the short one: `--config`, `-c`. */
   readonly names: readonly string[];
   readonly description: string;
-  /** Undefined if it stands alone. */
+  /** Undefined if the flag takes no value. */
   readonly values: Values | undefined;
 }
 
-/** A command, and what may be typed behind it. */
+/** A command with its subcommands and flags. */
 interface Place {
   /** `/node/leave`; empty for `dure` itself. */
   readonly path: string;
@@ -55,19 +57,19 @@ function valuesOf(option: Option): Values {
   return /<directory>/.test(option.flags) || setting?.path.endsWith('Dir') ? 'directories' : 'anything';
 }
 
-/** @param program `dure` itself, with all its commands */
+/** @param program the root command */
 export function completionScript(program: Command, shell: Shell): string {
   const places = placesOf(program, '', program.createHelp());
   const script = { bash: bashScript, zsh: zshScript, fish: fishScript }[shell];
   return `${script(places)}\n`;
 }
 
-/** One word of a shell, whatever is in it. */
+/** Quotes a word for bash or zsh. */
 function quoted(text: string): string {
   return `'${text.replaceAll("'", "'\\''")}'`;
 }
 
-/** Lines of `case`: which words are commands, one behind the other. */
+/** Returns a `case` pattern that matches the path of any subcommand. */
 function pathsOf(places: readonly Place[]): string {
   return places
     .slice(1)
@@ -75,7 +77,7 @@ function pathsOf(places: readonly Place[]): string {
     .join('|');
 }
 
-/** For each flag that takes a value, `PATH:FLAG` and what completes it. */
+/** Returns a `case` branch, matching `PATH:FLAG`, for each flag that takes a value. */
 function valueCases(places: readonly Place[], lineOf: (values: Values) => string): readonly string[] {
   return places.flatMap(({ path, flags }) =>
     flags.flatMap(({ names, values }) =>
@@ -86,7 +88,10 @@ function valueCases(places: readonly Place[], lineOf: (values: Values) => string
   );
 }
 
-/** Bash and zsh choose alike: the values of a flag, or the words of a place. */
+/**
+ * Returns the `case` statements shared by bash and zsh: complete a flag's value, or else subcommands and
+ * flags.
+ */
 function cases(
   places: readonly Place[],
   complete: (values: Values) => string,
@@ -196,7 +201,7 @@ function fishValues(values: Values | undefined): string {
   return values === 'anything' ? ' -x' : ` -x -a ${fish(values.join(' '))}`;
 }
 
-/** One word of fish: there a backslash counts within quotes. */
+/** Quotes a word for fish, where a backslash is special inside single quotes. */
 function fish(text: string): string {
   return `'${text.replaceAll('\\', '\\\\').replaceAll("'", "\\'")}'`;
 }

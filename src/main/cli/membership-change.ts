@@ -1,9 +1,9 @@
 /**
- * `dure node …`: takes members in, lets them go, and shows how far that is.
+ * `dure node …`: starts membership changes and shows their progress.
  *
- * A node is asked for the change; once the first epoch of it is chosen it goes on by itself, whoever is stopped, this
- * command included. So the rest is looking on: the same command, given again, looks on again, since a change that was
- * begun already is no error.
+ * Once the first epoch of a change is agreed, the cluster continues it without this command, which only
+ * watches. Repeating the command resumes watching, since requesting a change that has already begun is not an
+ * error.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -28,13 +28,13 @@ import { lookAtTopology, type MoveSum, moveSumOf, type TopologyLook } from './to
 
 export interface NodeCommandOptions extends SeedOptions {
   readonly json: boolean;
-  /** Ends once the change is begun. */
+  /** Exit as soon as the change has begun. */
   readonly noWait: boolean;
-  /** Changes nothing, and says what would move. */
+  /** Only print what would move. */
   readonly plan?: boolean;
 }
 
-/** What is asked of the cluster. */
+/** A requested membership change. */
 export type NodeCommand =
   | { readonly kind: 'join'; readonly member: TopologyMember }
   | { readonly kind: 'leave'; readonly id: string }
@@ -50,14 +50,14 @@ export interface Streams {
 
 const lookTimeoutMs = 2000;
 const lookEveryMs = 400;
-/** Nobody answers for so long: the command gives up looking on. */
+/** Stop watching after no node has responded for this long. */
 const silenceMaxMs = 60_000;
-/** A member that is waited for so long is worth advice. */
+/** Print advice once the change has been blocked on a member for this long. */
 const adviceAfterMs = 3000;
 
 const standard: Streams = { out: process.stdout, complain: process.stderr };
 
-/** Asks for a change and, unless told otherwise, looks on until it has ended. @returns the exit code. */
+/** Requests a change and, unless `noWait` is set, watches it until it ends. Returns the exit code. */
 export async function runNodeChange(
   command: NodeCommand,
   options: NodeCommandOptions,
@@ -71,7 +71,7 @@ export async function runNodeChange(
   const taken = await askInTurn<TopologyAnswer>(addressesOf(look), call, login);
   if (!('body' in taken)) return complain(taken.problems, streams);
   const { phase, epoch, change } = taken.body;
-  // What is so already begins no change, and the last one is another matter.
+  // A request for the current state starts no change; `change` then describes an earlier one.
   const isOld = command.kind !== 'cancel' && phase === 'steady' && change?.id === look.answers[0]?.change?.id;
   if (isOld && !options.json) {
     streams.out.write(`Already in that state; nothing was changed. Epoch ${epoch}.\n`);
@@ -85,7 +85,7 @@ export async function runNodeChange(
   return end === 'done' || (end === 'cancelled' && command.kind === 'cancel') ? 0 : EXIT.failed;
 }
 
-/** @returns the exit code */
+/** Prints the plan of a change. Returns the exit code. */
 async function tellPlan(
   nodes: readonly { readonly id: string; readonly address: string }[],
   call: NodeCall,
@@ -99,13 +99,13 @@ async function tellPlan(
   return 0;
 }
 
-/** @returns the exit code */
+/** Prints the problems. Returns the exit code. */
 function complain(problems: readonly string[], streams: Streams): number {
   for (const problem of alikeOnce(problems)) streams.complain.write(`dure: ${problem}\n`);
   return EXIT.failed;
 }
 
-/** Nodes that refuse for one reason say so in the same words, but for who they are and what the time is. */
+/** Removes messages that differ only in the node's name or in an elapsed time. */
 function alikeOnce(problems: readonly string[]): string[] {
   const seen = new Set<string>();
   return problems.filter((problem) => {
@@ -134,7 +134,7 @@ function callOf(command: NodeCommand): NodeCall {
   }
 }
 
-/** Shows the members. @returns the exit code. */
+/** Prints the members. Returns the exit code. */
 export async function runNodeList(options: NodeCommandOptions, streams: Streams = standard): Promise<number> {
   const found = await firstLook(options, streams);
   if (found === undefined) return EXIT.failed;
@@ -154,7 +154,7 @@ export async function runNodeList(options: NodeCommandOptions, streams: Streams 
   return 0;
 }
 
-/** Looks on at the change under way, until it has ended. @returns the exit code. */
+/** Watches the change in progress until it ends. Returns the exit code. */
 export async function runNodeWatch(
   options: NodeCommandOptions,
   streams: Streams = standard,
@@ -188,7 +188,7 @@ async function firstLook(options: SeedOptions, { complain }: Streams): Promise<F
   return undefined;
 }
 
-/** The nodes that answered, where they are asked. */
+/** Returns the HTTP addresses of the nodes that responded. */
 function addressesOf({ answers }: TopologyLook): { id: string; address: string }[] {
   const latest = answers[0]!;
   return answers.flatMap(({ node }) => {
@@ -206,12 +206,15 @@ function tellOnce(answer: TopologyAnswer, json: boolean, out: Output): void {
 interface Watched {
   readonly seeds: readonly string[];
   readonly login: Login | undefined;
-  /** The change that is looked at; another one that follows is not waited for. */
+  /** The change being watched. A subsequent change is not awaited. */
   readonly change: TopologyChangeJson | undefined;
   readonly json: boolean;
 }
 
-/** Looks on until the change has ended. @returns how; `silent` when nobody answers any more, and that was said. */
+/**
+ * Polls until the change ends, and returns its outcome. If nodes stop responding, prints an error and returns
+ * `silent`.
+ */
 async function watch(
   { seeds, login, change, json }: Watched,
   { out, complain }: Streams,
@@ -243,7 +246,7 @@ async function watch(
       }
       waitingSince = all.waitsFor.length === 0 ? 0 : waitingSince || now;
       const isWaiting = waitingSince > 0 && now - waitingSince > adviceAfterMs;
-      // The news takes a moment to get round: nobody waits for that.
+      // Acknowledgements take a moment to propagate, so do not report short waits.
       const sum = isWaiting ? all : { ...all, waitsFor: [] };
       screen.show(latest, sum, waitAdvice(sum, latest));
     }
@@ -251,7 +254,7 @@ async function watch(
   }
 }
 
-/** A bar that is drawn over on a terminal, a line now and then elsewhere, JSON for programs. */
+/** Shows a change's progress: a bar on a terminal, periodic lines elsewhere, or JSON lines. */
 class ChangeScreen {
   readonly #out: Output;
   readonly #json: boolean;

@@ -1,6 +1,4 @@
-/**
- * `dure node …` and `dure ring` on the command line: their words, and what is checked before a node is asked.
- */
+/** Defines `dure node …` and `dure ring`, and validates their arguments before any node is contacted. */
 
 import { createInterface } from 'node:readline/promises';
 import { Command } from 'commander';
@@ -9,9 +7,9 @@ import { EXIT } from '../common/exit-codes.ts';
 import type { NodeCommand } from './membership-change.ts';
 import { addSeedOptions, endWithReader, type Given, seedOptionsOf } from './options.ts';
 
-/** Whoever ended it with Ctrl-C. */
+/** Exit code after Ctrl-C. */
 const exitInterrupted = 130;
-/** From the Redis port of a node to that of its peers, and from there to that of HTTP, where nothing else is said. */
+/** Default offset from a node's Redis port to its peer port, and from there to its HTTP port. */
 const portStep = 1000;
 
 const goesOn =
@@ -36,7 +34,7 @@ function seeing(name: string, description: string): Command {
   return addSeedOptions(new Command(name)).description(description).option('--json', 'print JSON');
 }
 
-/** A command that changes something, and looks on. */
+/** Creates a command that starts a membership change and watches it. */
 function changing(name: string, description: string): Command {
   return seeing(name, description)
     .option('--plan', 'change nothing: print how much data would move, and how long it would take')
@@ -97,7 +95,7 @@ function addMemberOptions(command: Command): Command {
     .option('--weight <number>', 'its share of the data, relative to the others', '1');
 }
 
-/** The member as the options say; undefined if they make none, and it was said why. */
+/** Builds a member from the options. If they are invalid, prints an error and returns undefined. */
 function memberOf(id: string, options: Given): TopologyMember | undefined {
   const number = (name: string, value: unknown, least: number, most: number): number => {
     const text = String(value);
@@ -107,7 +105,8 @@ function memberOf(id: string, options: Given): TopologyMember | undefined {
   };
   try {
     const peerPort = number('peer-port', options.peerPort, 1, 65_535);
-    // As "dure start" chooses the ports of which nothing is said; a member that has others does not start.
+    // The same default ports as in "dure start". A node whose ports differ from the registered ones does not
+    // start.
     return {
       id,
       host: String(options.host),
@@ -185,12 +184,12 @@ function removeCommand(): Command {
     });
 }
 
-/** Whether nobody needs to be asked: they have said so, or nothing is to be changed. */
+/** Returns true if no confirmation is needed: `--yes` was given, or `--plan` changes nothing. */
 function isAgreed({ yes, plan }: Given): boolean {
   return yes === true || plan === true;
 }
 
-/** Asks a person. Where there is none to ask, the answer is no, and it is said how to say yes. */
+/** Prompts for confirmation. Without a terminal, suggests `--yes` and returns false. */
 async function isConfirmed(words: string, question: string): Promise<boolean> {
   process.stderr.write(words);
   if (process.stdin.isTTY !== true) {

@@ -1,7 +1,8 @@
 /**
- * `dure node drain`: stops the use of a node before its process is stopped.
+ * `dure node drain`: drains a node of requests before its process is stopped.
  *
- * Only the node itself can do it, so it is found through any of the others and asked at its HTTP port.
+ * Only the node itself can do this, so the command finds its HTTP address through any member and calls it
+ * directly.
  */
 
 import { type DrainAnswer, GRACE_MS_MAX } from '../../http/api/drain.ts';
@@ -15,16 +16,16 @@ import { lookAtTopology } from './topology-fetch.ts';
 
 export interface DrainOptions extends SeedOptions {
   readonly id: string;
-  /** A duration, as it was typed. */
+  /** The grace period, as typed. */
   readonly grace: string;
   readonly json: boolean;
 }
 
 const lookTimeoutMs = 2000;
-/** Beyond its grace a node drains within some seconds. */
+/** Time allowed for draining after the grace period. */
 const drainTimeoutMs = 10_000;
 
-/** @returns the exit code: 0 when the node is drained. */
+/** Returns the exit code: 0 if the node is drained. */
 export async function runNodeDrain(
   options: DrainOptions,
   { out, complain }: Streams = { out: process.stdout, complain: process.stderr },
@@ -62,7 +63,7 @@ export async function runNodeDrain(
   return 0;
 }
 
-/** Where the node is asked; undefined if nobody can say, and it was said why. */
+/** Returns the node's HTTP address. If it cannot be found, prints an error and returns undefined. */
 async function addressOf(
   id: string,
   seeds: readonly string[],

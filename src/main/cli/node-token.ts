@@ -1,6 +1,6 @@
 /**
- * `dure node token`: lets one more node into a cluster whose nodes speak TLS. Only a member that holds the key of the authority can
- * make a token, so one after the other is asked.
+ * `dure node token`: creates a join token for a cluster that uses peer TLS. Only a member that holds the CA
+ * key can create one, so the members are tried in order.
  */
 
 import type { TokenAnswer } from '../../http/api/join-tokens.ts';
@@ -10,12 +10,12 @@ import type { SeedOptions } from './cluster-seeds.ts';
 import type { Streams } from './membership-change.ts';
 
 export interface TokenOptions extends SeedOptions {
-  /** The member that it is for; undefined: any newcomer. */
+  /** The member that the token is for; undefined for any joining node. */
   readonly id: string | undefined;
   readonly json: boolean;
 }
 
-/** @returns the exit code. The token alone goes to the output, for scripts; the rest is for people. */
+/** Returns the exit code. Only the token goes to stdout, for scripts; the explanation goes to stderr. */
 export async function runNodeToken(
   options: TokenOptions,
   { out, complain }: Streams = { out: process.stdout, complain: process.stderr },

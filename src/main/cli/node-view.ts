@@ -1,6 +1,5 @@
 /**
- * A change of the members as `dure node` shows it: one line that says how far it is, the words of its end, and the
- * table of the members.
+ * Formats the output of `dure node`: a change's progress line, its plan and outcome, and the member table.
  */
 
 import { bytesWords, countWords, durationWords, plural } from '../../base/words.ts';
@@ -10,7 +9,7 @@ import { addressWords } from '../common/http-call.ts';
 import { bar } from './progress-line.ts';
 import type { MoveSum } from './topology-fetch.ts';
 
-/** The change in words: `join of n4`, `replacement of n2 by n5`. */
+/** Names a change: `join of n4`, `replacement of n2 by n5`. */
 export function changeName({
   kind,
   nodes,
@@ -19,7 +18,7 @@ export function changeName({
   const ids = nodes.join(', ');
   switch (kind) {
     case 'replace':
-      // Once it is given up, nobody is gone.
+      // `gone` is empty once the replacement has been cancelled.
       return gone.length === 0 ? `replacement by ${ids}` : `replacement of ${gone.join(', ')} by ${ids}`;
     case 'remove':
       return `removal of ${gone.join(', ') || ids}`;
@@ -30,7 +29,7 @@ export function changeName({
   }
 }
 
-/** One line that says how far a change is: `join of n4 [████────] 42 % · 210 of 500 partitions · 12 MiB · …`. */
+/** Formats a change's progress: `join of n4 [████────] 42 % · 210 of 500 partitions · 12 MiB · …`. */
 export function changeLine(answer: TopologyAnswer, sum: MoveSum): string {
   const { phase, change } = answer;
   const name = change === undefined ? 'no change' : changeName(change);
@@ -64,7 +63,7 @@ export function changeLine(answer: TopologyAnswer, sum: MoveSum): string {
   return `${name} ${bar(share)} ${parts.join(' · ')}${waitWords(sum)}`;
 }
 
-/** What a change would do, for who thinks about it. */
+/** Formats the output of `--plan`. */
 export function planWords({ copies, bytes, msLeast, partitions, members, warnings }: TopologyPlan): string {
   const share = (replicas: number): string => `${Math.round((replicas / partitions) * 100)} %`;
   const lines = members
@@ -83,7 +82,7 @@ function waitWords({ waitsFor }: MoveSum): string {
   return waitsFor.length === 0 ? '' : ` · waits for ${waitsFor.join(', ')}`;
 }
 
-/** What to do about members that are waited for; empty if there are none. */
+/** Returns advice about the members that block the change, or '' if there are none. */
 export function waitAdvice(
   { waitsFor }: MoveSum,
   { phase, change }: Pick<TopologyAnswer, 'phase' | 'change'>,
@@ -103,12 +102,14 @@ export function waitAdvice(
   );
 }
 
-/** How a change ended that was looked at. */
+/** The outcome of a watched change. */
 export type ChangeEnd = 'done' | 'cancelled' | 'unknown';
 
 /**
- * How the change that was looked at ended, by a page after it. When another change followed at once, the members tell.
- * @param watched that change; undefined if it is not known
+ * Determines the outcome of the watched change from a later epoch. If another change has followed, the
+ * outcome is inferred from the members' states.
+ *
+ * @param watched the change, if known
  */
 export function changeEnd(
   watched: TopologyChangeJson | undefined,
@@ -124,7 +125,7 @@ export function changeEnd(
   return watched.nodes.every((id) => isIn(id) === comes) && !watched.gone.some(isIn) ? 'done' : 'cancelled';
 }
 
-/** The last line of a change that has ended. */
+/** Formats the final line of a change. */
 export function endWords(
   watched: TopologyChangeJson | undefined,
   answer: TopologyAnswer,
@@ -148,12 +149,12 @@ export function endWords(
   }
 }
 
-/** N as it is wanted, and how many copies there are where there are fewer nodes than that. */
+/** Formats the replication factor N, and the actual number of copies if there are fewer than N nodes. */
 export function copiesWords(replicas: number, nodes: number): string {
   return `N=${replicas}${nodes < replicas ? ` (only ${nodes}: too few nodes)` : ''}`;
 }
 
-/** How many members hold data now. */
+/** Counts the members that currently hold data. */
 function ownersOf({ members }: TopologyAnswer): number {
   return members.filter(({ replicas }) => replicas > 0).length;
 }
@@ -161,7 +162,7 @@ function ownersOf({ members }: TopologyAnswer): number {
 const titles = ['NODE', 'STATE', 'ZONE', 'WEIGHT', 'PRIMARIES', 'REPLICAS', 'ADDRESS', ''] as const;
 const rightAligned: ReadonlySet<string> = new Set(['WEIGHT', 'PRIMARIES', 'REPLICAS']);
 
-/** The members as a table. */
+/** Formats the members as a table. */
 export function membersTable(answer: TopologyAnswer): string {
   const rows = answer.members.map((member) => cellsOf(member));
   const widths = titles.map((title, i) => Math.max(title.length, ...rows.map((row) => row[i]!.length)));

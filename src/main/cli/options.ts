@@ -1,4 +1,4 @@
-/** Options that several commands of the command line take, and what is made of them. */
+/** Command-line options shared by several commands, and their conversion to `SeedOptions`. */
 
 import { type Command, Option } from 'commander';
 import type { SeedOptions } from './cluster-seeds.ts';
@@ -6,7 +6,7 @@ import type { SeedOptions } from './cluster-seeds.ts';
 export const configOption = (): Option =>
   new Option('-c, --config <file>', 'YAML configuration file').env('DURE_CONFIG');
 
-/** For what only tells: when its reader goes away (`dure status --watch | head`), it is done. */
+/** Exits quietly when stdout is closed, as in `dure status --watch | head`. */
 export function endWithReader(): void {
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code !== 'EPIPE') throw error;
@@ -14,11 +14,11 @@ export function endWithReader(): void {
   });
 }
 
-/** Named like the setting of a node, so that a command in a node's environment needs no flags. */
+/** Named like the node's setting, so that a command run in a node's environment needs no flags. */
 const tlsOption = (name: string, description: string): Option =>
   new Option(`--tls-${name}-file <file>`, description).env(`DURE_TLS_${name.toUpperCase()}_FILE`);
 
-/** Adds the options that say whom to ask first. */
+/** Adds the options that select the cluster and the login. */
 export function addSeedOptions(command: Command): Command {
   return command
     .option(

@@ -1,15 +1,15 @@
 /**
- * The policies of a cluster in one table, from what each node goes by.
+ * Merges the policies in effect on each node into one table.
  *
- * A line that all nodes have is written once. Where a node has another one, both stand there with the names of the nodes,
- * and below them why that may be.
+ * A policy common to all nodes is listed once. If nodes differ, each variant is listed with its nodes, and
+ * the likely cause is given below the table.
  */
 
 import { durationWords } from '../../base/words.ts';
 import type { PoliciesAnswer, PolicyJson, PrefixJson } from '../../http/api/policies.ts';
 import type { PoliciesStatus } from '../../node/api/status.ts';
 
-/** What a node told, or why it did not. */
+/** A node's policies, or the reason it did not respond. */
 export interface NodePolicies {
   readonly id: string;
   readonly address: string;
@@ -17,18 +17,18 @@ export interface NodePolicies {
   readonly problem: string;
 }
 
-/** A policy, and the nodes that go by it. */
+/** A policy and the nodes that use it. */
 export interface SharedPolicy extends PolicyJson {
   readonly nodes: readonly string[];
 }
 
-/** What `dure policy list --json` shows. */
+/** The output of `dure policy list --json`. */
 export interface PoliciesView {
-  /** N; 0 if nobody told. */
+  /** The replication factor N; 0 if no node responded. */
   readonly replicas: number;
-  /** All nodes that told go by the same. */
+  /** True if all responding nodes use the same policies. */
   readonly agreed: boolean;
-  /** What is the matter where they do not; empty when they do. */
+  /** Explanations of any disagreement. */
   readonly remarks: readonly string[];
   readonly policies: readonly SharedPolicy[];
   readonly nodes: readonly {
@@ -58,7 +58,7 @@ export function groupPolicies(told: readonly NodePolicies[]): PoliciesView {
     }
   }
   const policies = [...shared.values()].map(({ policy, nodes }): SharedPolicy => ({ ...policy, nodes }));
-  // Those of one prefix together; else as the nodes order them, by bytes.
+  // Sort by database and prefix bytes, as the nodes do, so that the variants of a prefix are adjacent.
   const order = (policy: PrefixJson): string => String.fromCharCode(policy.db ?? 0) + bytesText(policy);
   policies.sort((a, b) => (order(a) < order(b) ? -1 : order(a) > order(b) ? 1 : 0));
   const remarks = remarksOf(answers);
@@ -76,21 +76,21 @@ export function groupPolicies(told: readonly NodePolicies[]): PoliciesView {
   };
 }
 
-/** Why nodes do not go by the same policies. */
+/** Explains why the nodes' policies differ. */
 function remarksOf(answers: readonly PoliciesAnswer[]): readonly string[] {
   const told = answers.flatMap(({ node, known }) => (known === undefined ? [] : [{ node, known }]));
   return differencesOf(told).map(({ what, action }) => `${what}: ${action}`);
 }
 
-/** Something by which nodes differ, in words. */
+/** A difference between the nodes' policies, and its remedy. */
 export interface PolicyDifference {
-  /** The node that is behind; empty where it is their configurations. */
+  /** The node that is behind; empty if the configurations differ. */
   readonly node: string;
   readonly what: string;
   readonly action: string;
 }
 
-/** Compares what nodes say of the policies they know and go by. */
+/** Compares the fingerprints of the policies that the nodes store and have in effect. */
 export function differencesOf(
   told: readonly { readonly node: string; readonly known: PoliciesStatus }[],
 ): readonly PolicyDifference[] {
@@ -130,7 +130,7 @@ function bytesText({ prefix, prefixBase64 }: PrefixJson): string {
   return bytes.toString('latin1');
 }
 
-/** A prefix for people: bytes that cannot be seen as `\xff`. */
+/** Formats a prefix for display, escaping unprintable bytes as `\xff`. */
 export function shownPrefix(policy: PrefixJson): string {
   const { prefix: text, db } = policy;
   if (db !== undefined) {
@@ -154,7 +154,11 @@ export function namesOf(ids: readonly string[]): string {
 
 type Column = readonly [title: string, cell: (policy: SharedPolicy) => string];
 
-/** The table, and what is the matter. Ends with a newline; empty without policies. @param now wall milliseconds */
+/**
+ * Renders the table and any remarks, with a trailing newline. Returns '' if there are no policies.
+ *
+ * @param now wall-clock time in milliseconds
+ */
 export function renderPolicies(view: PoliciesView, now: number): string {
   if (view.policies.length === 0) return '';
   const setWords = ({ origin, setAt }: SharedPolicy): string =>

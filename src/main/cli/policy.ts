@@ -1,8 +1,8 @@
 /**
- * `dure policy list | set | unset`: the policies of key prefixes, seen and changed at the nodes themselves.
+ * `dure policy list | set | unset`: shows and changes the policies of key prefixes in a running cluster.
  *
- * Any node takes a change and brings it to the others, so one that takes it is enough; to see the policies every
- * node is asked, for what they go by may differ: one was away, or their configurations are not the same.
+ * A change is sent to one node, which propagates it. `list` queries every node, because their policies may
+ * differ if one was unavailable or their configurations differ.
  */
 
 import type { PoliciesAnswer, PolicyChangeAnswer } from '../../http/api/policies.ts';
@@ -16,14 +16,14 @@ export interface PolicyOptions extends SeedOptions {
 }
 
 export interface PolicyChangeOptions extends PolicyOptions {
-  /** Of keys, as typed; empty for the default. */
+  /** The key prefix as typed; empty for the default policy. */
   readonly prefix: string;
   readonly database: number;
-  /** Words of the policy to set; undefined unsets. */
+  /** The policy to set, as text; undefined to unset it. */
   readonly words: string | undefined;
 }
 
-/** @returns the exit code: 0 if a node told its policies. */
+/** Returns the exit code: 0 if at least one node reported its policies. */
 export async function runPolicyList(
   options: PolicyOptions,
   out: Output = process.stdout,
@@ -58,7 +58,7 @@ export async function runPolicyList(
   return view.policies.length === 0 ? EXIT.failed : 0;
 }
 
-/** Sets or unsets. @returns the exit code: 0 if the change is durable at a node at least. */
+/** Sets or unsets a policy. Returns the exit code: 0 if the change is durable on at least one node. */
 export async function runPolicyChange(
   options: PolicyChangeOptions,
   out: Output = process.stdout,

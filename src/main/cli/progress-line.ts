@@ -1,17 +1,14 @@
-/**
- * A line that says how far something is: drawn over again and again on a terminal; a new line now and then where the
- * output goes to a file or a pipe.
- */
+/** A progress line, redrawn in place on a terminal and printed periodically to a file or a pipe. */
 
 import type { Output } from './cluster-seeds.ts';
 
 const barCells = 24;
-/** Lines that cannot be drawn over come at most so often, milliseconds. */
+/** Minimum interval between lines when the output is not a terminal, in milliseconds. */
 const lineEveryMs = 5000;
-/** Of a terminal that does not say how wide it is. */
+/** Used if the terminal does not report its width. */
 const columnsDefault = 120;
 
-/** `[████────]`, for a share from 0 to 1. */
+/** Draws `[████────]` for a fraction from 0 to 1. */
 export function bar(share: number): string {
   const cells = Math.floor(share * barCells);
   return `[${'█'.repeat(cells)}${'─'.repeat(barCells - cells)}]`;
@@ -19,7 +16,7 @@ export function bar(share: number): string {
 
 export class ProgressLine {
   readonly #out: Output;
-  /** Characters of the line that stands on the terminal now. */
+  /** Length of the line currently on the terminal. */
   #width = 0;
   #shownAt = Number.NEGATIVE_INFINITY;
 
@@ -27,7 +24,7 @@ export class ProgressLine {
     this.#out = out;
   }
 
-  /** @param isNews where lines cannot be drawn over it is shown now, however short the last one was ago */
+  /** @param force print the line even if the minimum interval has not passed */
   show(line: string, isNews: boolean = false): void {
     if (this.#out.isTTY === true) {
       const shown = line.slice(0, (this.#out.columns ?? columnsDefault) - 1);
@@ -41,7 +38,7 @@ export class ProgressLine {
     this.#out.write(`${line}\n`);
   }
 
-  /** Makes room for other words on the terminal. */
+  /** Erases the line from the terminal, so that other output can follow. */
   clear(): void {
     if (this.#out.isTTY === true && this.#width > 0) this.#out.write(`\r${' '.repeat(this.#width)}\r`);
     this.#width = 0;

@@ -1,8 +1,8 @@
 /**
- * `dure repair`: compares all replicas now, exchanges what differs, and shows how far it is.
+ * `dure repair`: runs anti-entropy on all replicas now, and shows its progress.
  *
- * Each node compares the pairs of replicas it is the first of, so every node is asked, all at once; what
- * they tell is added up. On a terminal the sum is a bar that is drawn over; else a line now and then.
+ * Each node repairs the replica pairs in which it comes first, so all nodes are called concurrently and their
+ * progress is summed.
  */
 
 import { bytesWords, countWords, durationWords, plural } from '../../base/words.ts';
@@ -18,7 +18,7 @@ export interface RepairOptions extends SeedOptions {
   readonly json: boolean;
 }
 
-/** The sum over the nodes. */
+/** Progress summed over all nodes. */
 export interface RepairSum {
   readonly pairs: number;
   readonly equal: number;
@@ -32,7 +32,7 @@ export interface RepairSum {
 
 const lookTimeoutMs = 2000;
 
-/** @returns the exit code: 0 when all replicas that were to be compared are equal. */
+/** Returns the exit code: 0 if all selected replicas are equal at the end. */
 export async function runRepair(
   options: RepairOptions,
   out: Output = process.stdout,
@@ -85,7 +85,10 @@ function conclude(
   return problems.length === 0 && sum.failed === 0 ? 0 : EXIT.failed;
 }
 
-/** Asks one node, and tells each line of its answer. @returns why it did not end, in words; empty if it did. */
+/**
+ * Starts a repair on one node and passes each progress line to `onLine`. Returns an error message, or '' if
+ * the repair ran to its end.
+ */
 async function follow(
   { id, address }: NodeLook,
   partition: number | undefined,
@@ -131,10 +134,10 @@ export function sumOf(lines: readonly RepairLine[]): RepairSum {
   };
 }
 
-/** One line that says how far it is: `[████────] 42 % · 1,204 of 3,072 pairs equal · …`. */
+/** Formats the progress: `[████────] 42 % · 1,204 of 3,072 pairs equal · …`. */
 export function progressLine(sum: RepairSum): string {
   const ended = sum.equal + sum.failed;
-  // Before the first node has counted its pairs, nothing is done.
+  // `pairs` is 0 until the first node has counted its pairs.
   const share = sum.pairs === 0 ? 0 : ended / sum.pairs;
   const left =
     share > 0 && share < 1 ? ` · ${durationWords((sum.elapsedMs / share) * (1 - share))} left` : '';
@@ -145,7 +148,7 @@ export function progressLine(sum: RepairSum): string {
   );
 }
 
-/** The last line. */
+/** Formats the final line. */
 export function summaryLine(sum: RepairSum): string {
   const { pairs, equal, failed, rowsDiffering, rowsExchanged, bytes, elapsedMs } = sum;
   const outcome =

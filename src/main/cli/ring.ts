@@ -1,8 +1,8 @@
 /**
- * `dure ring [key]`: the ring as a picture, and where a key lives.
+ * `dure ring [key]`: draws the ring and shows where a key is stored.
  *
- * Every cell is a partition, in the order of the slots; its letter (and colour) is its primary. Line under line the
- * strip is the ring cut open: the last cell's neighbour is the first. Below, each member with its share as a bar.
+ * Each cell is a partition, in slot order, and its letter and colour identify its primary. The strip wraps
+ * around: the last cell is followed by the first. Below it, a bar shows each member's share.
  */
 
 import { byteString, utf8Bytes } from '../../base/bytes.ts';
@@ -20,20 +20,20 @@ export interface RingOptions extends SeedOptions {
 }
 
 export interface RingRender {
-  /** Columns of the terminal; Infinity for no limit. */
+  /** Terminal width in columns; Infinity for no limit. */
   readonly width: number;
   readonly color: boolean;
 }
 
-/** Where a key lives. */
+/** The location of a key. */
 export interface KeyPlace {
   readonly key: string;
-  /** What of the key decides: its hash tag, or all of it. */
+  /** The part of the key that is hashed: its hash tag, or the whole key. */
   readonly hashed: string;
   readonly slot: number;
   readonly partition: number;
   readonly owners: readonly string[];
-  /** Owners after the change under way, where they differ. */
+  /** The replica set after the change in progress, if it differs. */
   readonly ownersNext: readonly string[] | undefined;
 }
 
@@ -41,10 +41,10 @@ const lookTimeoutMs = 3000;
 const cellsMax = 128;
 const barCells = 24;
 const letters = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789';
-/** Of the 256 colours, some that differ on dark and on light ground. */
+/** ANSI 256-colour codes that are distinguishable on dark and light backgrounds. */
 const colors: readonly number[] = [39, 208, 41, 205, 220, 141, 45, 203, 113, 174, 75, 214];
 
-/** @returns the exit code. */
+/** Returns the exit code. */
 export async function runRing(
   options: RingOptions,
   out: Output = process.stdout,
@@ -81,7 +81,7 @@ export async function runRing(
   return 0;
 }
 
-/** Where a key lives by the tables of an answer. */
+/** Locates a key using the replica lists of a topology response. */
 export function placeOf({ partitions, phase }: TopologyAnswer, lists: ListsJson, key: string): KeyPlace {
   const bytes = byteString(utf8Bytes(key));
   const slot = slotOf(bytes);
@@ -93,14 +93,14 @@ export function placeOf({ partitions, phase }: TopologyAnswer, lists: ListsJson,
   return { key, hashed: hashTagOf(key), slot, partition, owners, ownersNext: isSame ? undefined : other };
 }
 
-/** What stands between the first brace and the next closing one, if that is not empty; else the key. */
+/** Returns the text between the first `{` and the next `}`, or the whole key if there is no such text. */
 function hashTagOf(key: string): string {
   const open = key.indexOf('{');
   const close = open < 0 ? -1 : key.indexOf('}', open + 1);
   return close > open + 1 ? key.slice(open + 1, close) : key;
 }
 
-/** The whole picture. Ends with a newline. */
+/** Renders the ring, the members and the key's location, with a trailing newline. */
 export function renderRing(
   answer: TopologyAnswer,
   lists: ListsJson,
@@ -134,7 +134,7 @@ function headOf({ cluster, members, partitions, replicas, epoch, phase, change }
 
 type Paint = (text: string, id: string) => string;
 
-/** The ring cut open; under the partition of the key there is a mark. */
+/** Renders the ring as lines of cells, with a marker below the key's partition. */
 function stripOf(
   { partitions }: TopologyAnswer,
   lists: ListsJson,

@@ -1,36 +1,38 @@
 /**
- * Asks the nodes of a cluster how they are: one or some of them for the members, then every member, all at
- * once and with little patience. A node that does not answer is a finding like any other.
+ * Fetches `/status` from a cluster: first from the seeds, to discover the members, and then from all members
+ * concurrently, with a short timeout. An unresponsive node is part of the result, not an error.
  */
 
 import type { StatusAnswer } from '../../http/status.ts';
 import { addressWords, httpCall, type Login, problemWords, wholeText } from '../common/http-call.ts';
 
-/** A node as it was asked. */
+/** The result of querying one node. */
 export interface NodeLook {
   readonly id: string;
   /** Host and HTTP port. */
   readonly address: string;
-  /** What it answered, or undefined. */
+  /** Undefined if the query failed. */
   readonly answer: StatusAnswer | undefined;
-  /** Why there is no answer, in words; empty when there is one. */
+  /** Why the query failed; empty on success. */
   readonly problem: string;
 }
 
-/** Whom to ask first: `host:port`. The id is that of its answer. */
+/** `host:port` of a node to query first. Its ID is taken from its response. */
 export type Seed = string;
 
 export interface ClusterLook {
-  /** In the order of the members. Empty when no seed answered. */
+  /** In member order. Empty if no seed responded. */
   readonly nodes: readonly NodeLook[];
-  /** Why each seed did not answer, where none did. */
+  /** If no seed responded, the error for each. */
   readonly problems: readonly string[];
 }
 
 /**
- * Asks the seeds, and through them all members.
- * @param timeoutMs for each node
- * @param login pass it if it will be sent to the addresses found: they must come over a connection that is as safe
+ * Queries the seeds, and then all members that they list.
+ *
+ * @param timeoutMs per node
+ * @param login must be passed if it will later be sent to the discovered addresses, so that those addresses
+ *   are learned over an equally secure connection
  */
 export async function lookAtCluster(
   seeds: readonly Seed[],
@@ -64,12 +66,12 @@ function problemOf({ address, problem }: NodeLook): string {
   return `${address}: ${problem}`;
 }
 
-/** Every member any of them names, and where it is asked. */
+/** Returns the HTTP address of every member listed in any response. */
 function addressesOf(looks: readonly NodeLook[]): Map<string, string> {
   const addresses = new Map<string, string>();
   for (const { answer } of looks) {
     for (const { id, host, httpPort } of answer!.members) {
-      // A member without an HTTP port is seen through the others only.
+      // A member without an HTTP port is visible only through its peers.
       if (httpPort > 0 && !addresses.has(id)) addresses.set(id, addressWords(host, httpPort));
     }
   }

@@ -9,7 +9,7 @@ import { hasHiddenKeyNames } from '../../http/key-names.ts';
 import type { StatusAnswer } from '../../http/status.ts';
 import type { ClusterLook, NodeLook } from './status-fetch.ts';
 
-/** @param askWithLogin resolves to undefined if the node does not answer */
+/** @param fetchWithLogin resolves to undefined if the node does not respond */
 export async function withKeyNames(
   look: ClusterLook,
   askWithLogin: (node: NodeLook) => Promise<StatusAnswer | undefined>,

@@ -1,8 +1,8 @@
 /**
- * The state of a cluster as text: a line a node, the verdict, what is wrong and what to do.
+ * Renders the output of `dure status`: one row per node, the verdict, and each problem with its remedy.
  *
- * Where the terminal is too narrow the columns that matter least are left out, and the last line says so. A
- * cell is coloured by how much it should worry, never by colour alone: the words say it too.
+ * On a narrow terminal the least important columns are dropped, and the last line lists them. Colour shows
+ * severity, but the text always carries the same information.
  */
 
 import { bytesWords, countWords, durationWords, plural } from '../../base/words.ts';
@@ -13,10 +13,10 @@ import { copiesWords } from './node-view.ts';
 import type { ClusterView, NodeView, Opinion, SharedReason } from './status-view.ts';
 
 export interface RenderOptions {
-  /** Columns of the terminal; Infinity for no limit. */
+  /** Terminal width in columns; Infinity for no limit. */
   readonly width: number;
   readonly color: boolean;
-  /** The table tells of the nodes' storage, in place of what they think of each other. */
+  /** Show storage statistics instead of the default columns. */
   readonly storage?: boolean;
 }
 
@@ -30,7 +30,7 @@ interface Cell {
 interface Column {
   readonly title: string;
   readonly right: boolean;
-  /** Kept longer the greater: the least is left out first. */
+  /** Columns with the lowest priority are dropped first. */
   readonly worth: number;
   readonly cell: (node: NodeView, view: ClusterView) => Cell;
 }
@@ -47,7 +47,7 @@ const reset = '\x1b[0m';
 const none: Cell = { text: '-', tone: 'dim' };
 const indent = 2;
 const gap = 2;
-/** A phi above it is a reason to ask whether a member lives; membership probes from here on. */
+/** The phi above which the failure detector begins to probe a member. */
 const phiWarn = 8;
 const lagWarnMs = 60_000;
 const reasonsMax = 12;
@@ -101,7 +101,7 @@ const storageLegend =
   'deleted data. Since the node started, write amp: bytes written to disk per byte stored; cache ' +
   'hits: reads served from memory; stalls: write stalls while waiting for the disk.';
 
-/** @param textOf undefined where there is nothing to tell */
+/** Creates a column of disk engine statistics. @param textOf returns undefined if there is no value */
 function filesColumn(
   title: string,
   worth: number,
@@ -115,7 +115,7 @@ function filesColumn(
   return { title, right: true, worth, cell };
 }
 
-/** The whole picture. Ends with a newline. */
+/** Renders the full output, with a trailing newline. */
 export function renderCluster(view: ClusterView, options: RenderOptions): string {
   const [columns, legend] = options.storage
     ? [storageColumns, storageLegend]
@@ -197,7 +197,7 @@ function tableLines(view: ClusterView, shown: readonly Column[], paint: Paint): 
   ];
 }
 
-/** What a node owns, as it says itself. */
+/** Returns a node's membership state according to the node itself. */
 function ownState({ node, members }: StatusAnswer): MemberState | undefined {
   return members.find(({ id }) => id === node)?.state;
 }
@@ -241,7 +241,7 @@ function owedCell({ voices, hints }: Opinion): Cell {
 
 function lagCell({ voices, lagMs, rebuildingMs }: Opinion): Cell {
   if (voices === 0) return none;
-  // What a node lost is older than its loss; by how much, nobody can say.
+  // The data that a node lost predates the loss by an unknown time, so the lag is a lower bound.
   if (rebuildingMs > 0) return { text: `>${durationWords(lagMs)}`, tone: 'warn' };
   return lagMs === 0
     ? { text: '0', tone: 'plain' }
@@ -252,7 +252,7 @@ function repairCell({ answer }: NodeView): Cell {
   const repair = answer?.repair;
   if (repair === undefined) return none;
   const { running, progress, differing, unknown, comparisons, roundAgeMs } = repair;
-  // It holds nothing by the table that reads ask: there is nothing that could be equal.
+  // The node is in no read replica set, so it has nothing to compare.
   if (comparisons === 0) return ownState(answer!) === 'joining' ? { text: 'joining', tone: 'dim' } : none;
   const round = running ? `, round ${Math.floor(progress * 100)} %` : '';
   if (differing > 0) return { text: `${countWords(differing)} differ${round}`, tone: 'warn' };
@@ -296,7 +296,7 @@ function storageCell({ answer }: NodeView): Cell {
   return { text: durable ? size : `${size} in memory`, tone: 'plain' };
 }
 
-// Below the table.
+// The verdict and reasons, below the table.
 
 const verdictWords: Readonly<Record<ClusterView['verdict'], string>> = {
   well: 'All is well.',
@@ -342,7 +342,7 @@ function hanging(head: string, text: string, width: number): string[] {
   );
 }
 
-/** Breaks a text into lines at spaces; a longer word stays whole. */
+/** Wraps text at spaces. A word longer than `width` is not split. */
 function wrapped(text: string, width: number): string[] {
   const lines: string[] = [];
   let line = '';

@@ -1,8 +1,8 @@
 /**
- * The cluster in one view, from what each node says of itself and of the others.
+ * Merges the status reports of all nodes into one view of the cluster.
  *
- * Each node speaks for itself; those that did not answer are spoken for by the others; what several said is written once,
- * with their names; and the worst that was said is the verdict on the cluster.
+ * Each node reports on itself, and its peers' reports cover it if it did not respond. A reason given by
+ * several nodes is listed once with their IDs. The worst severity is the cluster's verdict.
  */
 
 import { plural } from '../../base/words.ts';
@@ -12,27 +12,27 @@ import type { MemberStatus, ReasonCode, StatusReason, UpdateFamily, Verdict } fr
 import { differencesOf } from './policy-view.ts';
 import type { ClusterLook, NodeLook } from './status-fetch.ts';
 
-/** What the others say of a node. */
+/** A node as its peers see it. */
 export interface Opinion {
-  /** Nodes that answered and know it, itself not counted. */
+  /** The number of responding peers that know the node. */
   readonly voices: number;
-  /** Of these, how many call it suspect, down, or stopped, and how many do not reach it though it is alive. */
+  /** How many of them report it as suspect, down, stopped, or alive but unreachable. */
   readonly suspect: number;
   readonly down: number;
   readonly left: number;
   readonly unreached: number;
-  /** Greatest phi, lag, reply time and silence that any of them tells; 0 without voices. */
+  /** Phi, lag, reply time and silence are the maximum over those peers; 0 if there are none. */
   readonly phiMax: number;
   readonly lagMs: number;
-  /** For how long it has been rebuilt, as they heard from it; then its lag is at least that. */
+  /** How long it has been rebuilding, according to its peers. Its lag is at least this. */
   readonly rebuildingMs: number;
   readonly replyP95Ms: number;
   readonly silenceMs: number;
-  /** Hints the others keep for it, rows. */
+  /** The number of hints (rows) that its peers hold for it. */
   readonly hints: number;
 }
 
-/** A node: its own words, and the others'. */
+/** A node's own status, and its peers' view of it. */
 export interface NodeView {
   readonly id: string;
   readonly address: string;
@@ -42,7 +42,7 @@ export interface NodeView {
   readonly others: Opinion;
 }
 
-/** A reason, and who gives it. */
+/** A reason for the verdict, with the nodes that report it. */
 export interface SharedReason {
   readonly code: ReasonCode | 'no-answer' | 'not-serving' | 'policies-differ';
   readonly severity: 'degraded' | 'critical';
@@ -50,7 +50,7 @@ export interface SharedReason {
   readonly what: string;
   readonly meaning: string;
   readonly action: string;
-  /** Ids of the nodes that say so; empty when it is our own finding. */
+  /** IDs of the reporting nodes; empty if the CLI derived the reason itself. */
   readonly saidBy: readonly string[];
 }
 
@@ -58,19 +58,22 @@ export interface ClusterView {
   readonly cluster: string;
   readonly epoch: number;
   readonly replicas: number;
-  /** The versions of Dure that answered. */
+  /** The Dure versions of the responding nodes. */
   readonly versions: readonly string[];
   readonly verdict: Verdict;
-  /** Every node answered, and says that nothing is outstanding. */
+  /** True if every node responded and has no outstanding work. */
   readonly settled: boolean;
   /** Worst first. */
   readonly reasons: readonly SharedReason[];
-  /** Which policy locks and counters need, if clients use them without; else empty. It takes nothing from the verdict. */
+  /**
+   * Advice if clients use locks or counters under an unsafe policy, otherwise empty. Does not affect the
+   * verdict.
+   */
   readonly advice: string;
   readonly nodes: readonly NodeView[];
 }
 
-/** Reasons that are about the one who says them too: two nodes that say so are two findings. */
+/** Reasons that also concern the reporting node, so reports from different nodes are not merged. */
 const sayersOwn: ReadonlySet<string> = new Set<ReasonCode>([
   'member-unreachable',
   'hints-full',
@@ -78,7 +81,7 @@ const sayersOwn: ReadonlySet<string> = new Set<ReasonCode>([
   'hints-unreadable',
 ]);
 
-/** @param look at least one node answered. */
+/** Builds the view. At least one node must have responded. */
 export function clusterView({ nodes }: ClusterLook): ClusterView {
   const answers = nodes.flatMap(({ answer }) => (answer === undefined ? [] : [answer]));
   const first = answers[0];
@@ -107,7 +110,7 @@ export function clusterView({ nodes }: ClusterLook): ClusterView {
 
 const commandOfFamily = { lock: 'SET NX', counter: 'INCR', watch: 'WATCH' } as const;
 
-/** One sentence for all nodes, with an example of each family of commands. */
+/** Returns one sentence of advice for the whole cluster, with an example prefix for each command family. */
 function adviceOf(answers: readonly StatusAnswer[]): string {
   const found = new Map<UpdateFamily, string>();
   for (const { family, prefix } of answers.flatMap(({ unsafeUpdates = [] }) => unsafeUpdates)) {
@@ -155,7 +158,9 @@ function opinionOf(id: string, answers: readonly StatusAnswer[]): Opinion {
   };
 }
 
-/** What several nodes say is said once: the worst severity counts, and of equal ones the word of who it is about. */
+/**
+ * Merges reasons reported by several nodes. The worst severity wins; on a tie, the subject's own report wins.
+ */
 function sharedReasons(answers: readonly StatusAnswer[]): readonly SharedReason[] {
   const shared = new Map<string, StatusReason & { saidBy: string[] }>();
   for (const { node, reasons } of answers) {
@@ -178,7 +183,7 @@ function sharedReasons(answers: readonly StatusAnswer[]): readonly SharedReason[
   return [...shared.values()];
 }
 
-/** Two that do not reach each other are one finding: a link is cut. */
+/** Merges the reports of two nodes that cannot reach each other into one reason. */
 function mutual(reasons: readonly SharedReason[]): readonly SharedReason[] {
   const isMutual = (one: SharedReason, other: SharedReason): boolean =>
     one.code === 'member-unreachable' &&
@@ -202,7 +207,7 @@ function mutual(reasons: readonly SharedReason[]): readonly SharedReason[] {
   return result;
 }
 
-/** Nodes that go by other policies than the rest. */
+/** Returns reasons for nodes whose policies differ from the others'. */
 function policyFindings(answers: readonly StatusAnswer[]): readonly SharedReason[] {
   const told = answers.flatMap(({ node, policies }) =>
     policies === undefined ? [] : [{ node, known: policies }],
@@ -221,7 +226,7 @@ function policyFindings(answers: readonly StatusAnswer[]): readonly SharedReason
   }));
 }
 
-/** What only we can tell, from outside. */
+/** Returns the reasons that are visible only from outside: a node does not respond, or is not serving. */
 function ownFinding({ id, address, answer, problem, others }: NodeView): readonly SharedReason[] {
   if (answer !== undefined) {
     if (answer.fault === '') return [];
@@ -237,7 +242,7 @@ function ownFinding({ id, address, answer, problem, others }: NodeView): readonl
       },
     ];
   }
-  // Those who say that it is down have said what there is to say.
+  // Its peers already report it as down, stopped or suspect.
   if (others.down + others.left + others.suspect > 0) return [];
   return [
     {
@@ -257,7 +262,7 @@ function ownFinding({ id, address, answer, problem, others }: NodeView): readonl
   ];
 }
 
-/** Says of a member that is away how much waits for it, over all nodes. */
+/** Adds the cluster-wide count of pending hints to a `member-down` reason. */
 function withHints(reason: SharedReason, views: readonly NodeView[]): SharedReason {
   if (reason.code !== 'member-down') return reason;
   const rows = views.find(({ id }) => id === reason.subject)?.others.hints ?? 0;

@@ -1,7 +1,8 @@
 /**
- * `dure status`: how the cluster is, in one table, and in words what is wrong and what to do.
+ * `dure status`: shows the cluster's health as a table, with each problem and its remedy.
  *
- * Who is asked first: `cluster-seeds.ts`; what is made of the answers: `status-view.ts`, `status-render.ts`.
+ * `cluster-seeds.ts` finds the nodes, `status-view.ts` merges their reports, and `status-render.ts` formats
+ * the result.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -25,16 +26,16 @@ export interface StatusOptions extends SeedOptions {
   readonly json: boolean;
   /** See `RenderOptions`. */
   readonly storage?: boolean;
-  /** Exit code 2 unless all is well. */
+  /** Exit with code 2 unless the cluster is healthy. */
   readonly check: boolean;
-  /** Look again every so many seconds; undefined: once. */
+  /** Refresh interval in seconds; undefined to run once. */
   readonly watchSeconds: number | undefined;
 }
 
 const timeoutMs = 1000;
 const clearScreen = '\x1b[H\x1b[2J\x1b[3J';
 
-/** @returns the exit code. */
+/** Returns the exit code. */
 export async function runStatus(
   options: StatusOptions,
   out: Output = process.stdout,
@@ -82,7 +83,8 @@ async function lookWithLogin(seeds: readonly string[], options: StatusOptions): 
     tls: typeof login === 'object' ? login.tls : undefined,
   });
   if (!hasCredentials(login)) return look;
-  // From the seeds again: a password goes only to addresses that were learned over a connection as safe as its own.
+  // Discover again from the seeds: a password is sent only to addresses learned over an equally secure
+  // connection.
   let again: Promise<ClusterLook> | undefined;
   return withKeyNames(look, async ({ id }) => {
     again ??= lookAtCluster(seeds, timeoutMs, login);
@@ -90,7 +92,7 @@ async function lookWithLogin(seeds: readonly string[], options: StatusOptions): 
   });
 }
 
-/** That a member is to be started again is known to the others; how, if `dure dev` started it, is known here. */
+/** Replaces the generic advice for a down member with its restart command, if `dure dev` runs the cluster. */
 function withCommands(view: ClusterView, options: StatusOptions): ClusterView {
   const directory = devDirectory(options);
   if (directory === undefined) return view;
@@ -101,7 +103,7 @@ function withCommands(view: ClusterView, options: StatusOptions): ClusterView {
   return { ...view, reasons };
 }
 
-/** The view with each node's whole answer, for programs. */
+/** Returns the output of `--json`: the view, with each node's full status. */
 function jsonOf(view: ClusterView): object {
   const { nodes, ...rest } = view;
   return {
@@ -117,7 +119,7 @@ function jsonOf(view: ClusterView): object {
   };
 }
 
-// Where it goes.
+// Terminal capabilities.
 
 function widthOf(out: Output): number {
   return out.isTTY === true && out.columns !== undefined && out.columns > 0
@@ -125,7 +127,7 @@ function widthOf(out: Output): number {
     : Number.POSITIVE_INFINITY;
 }
 
-/** https://no-color.org: any value that is not empty. */
+/** Follows https://no-color.org: any non-empty NO_COLOR disables colour. */
 function isColored(out: Output, environment: NodeJS.ProcessEnv): boolean {
   if ((environment.NO_COLOR ?? '') !== '' || environment.TERM === 'dumb') return false;
   return out.isTTY === true || !['', '0', undefined].includes(environment.FORCE_COLOR);

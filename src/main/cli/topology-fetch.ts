@@ -1,35 +1,36 @@
 /**
- * Asks the nodes of a cluster for its topology: one or some of them first, then every member they name. Each tells
- * what it knows and how far it has come itself; the latest epoch counts, and the sum of what they move.
+ * Fetches the topology from the seeds, and then from every member that they list. Each node reports its
+ * topology and its own rebalancing progress. The latest epoch wins, and progress is summed over the nodes in
+ * that epoch.
  */
 
 import type { TopologyAnswer, TopologyMemberJson } from '../../http/api/topology-json.ts';
 import { addressWords, type Login } from '../common/http-call.ts';
 import { askNode } from './cluster-call.ts';
 
-/** What is known of the cluster now. */
+/** The responses to one topology query. */
 export interface TopologyLook {
-  /** Of the nodes that answered, those of the latest epoch first. Empty: nobody did. */
+  /** Latest epoch first. Empty if no node responded. */
   readonly answers: readonly TopologyAnswer[];
-  /** Why others did not answer, in words. */
+  /** One error message for each node that did not respond. */
   readonly problems: readonly string[];
 }
 
-/** What all fetching nodes together have to do, in the latest epoch. */
+/** Rebalancing progress in the latest epoch, summed over all nodes. */
 export interface MoveSum {
   readonly partitions: number;
   readonly partitionsDone: number;
   readonly bytes: number;
   readonly bytesLeft: number;
   readonly bytesPerSecond: number;
-  /** Members that somebody waits for. */
+  /** Members that block the change. */
   readonly waitsFor: readonly string[];
-  /** Partitions that are still to be cleaned up by those who owned them. */
+  /** Partitions whose former replicas have yet to delete their orphaned rows. */
   readonly strays: number;
   readonly fetching: readonly { readonly node: string; readonly partitions: number; readonly done: number }[];
 }
 
-/** @param addresses `host:port` of HTTP ports, asked first */
+/** @param addresses the seeds' HTTP addresses, as `host:port` */
 export async function lookAtTopology(
   addresses: readonly string[],
   login: Login | undefined,
@@ -57,7 +58,7 @@ function httpAddressOf({ host, httpPort }: TopologyMemberJson): string[] {
   return host === undefined || httpPort === undefined || httpPort === 0 ? [] : [addressWords(host, httpPort)];
 }
 
-/** Adds up what the nodes tell that know the latest epoch. */
+/** Sums the progress of the nodes that know the latest epoch. */
 export function moveSumOf(answers: readonly TopologyAnswer[]): MoveSum {
   const epoch = answers[0]?.epoch ?? 0;
   const there = answers.filter((answer) => answer.epoch === epoch);

@@ -21,24 +21,24 @@ import { isLoopback } from '../../base/loopback.ts';
 
 /** The caller's TLS settings. Files are read for each connection, so they may be replaced at any time. */
 export interface CallTls {
-  /** Which calls use TLS whatever the callee says. */
+  /** Which calls use TLS regardless of the probe's result. */
   readonly requiredFor?: 'all' | 'secrets' | undefined;
-  /** Verifies the callee's certificate; if left out, the authorities that Node.js trusts do. */
+  /** CA file for verifying the callee's certificate. Default: the CAs that Node.js trusts. */
   readonly authorityFile?: string | undefined;
   /** Presented to a callee that asks for a client certificate. */
   readonly certificateFile?: string | undefined;
   readonly keyFile?: string | undefined;
-  /** Set for a node that uses TLS between nodes: dials the peer port of another one, for HTTP. */
+  /** Set if the caller is a node that uses peer TLS: connects to another node's peer port for HTTP. */
   readonly dialPeer?: ((host: string, port: number) => TLSSocket) | undefined;
 }
 
-/** What a node answered to the probe. */
+/** A node's response to the TLS probe. */
 export interface TlsOffer {
   readonly isRequired: boolean;
   readonly peerAddress: string | undefined;
 }
 
-/** The `tls` section of a node's configuration, as settings for its calls. */
+/** Converts the `tls` section of a node's configuration into settings for outgoing calls. */
 export function callTlsOf(
   tls: (Omit<CallTls, 'requiredFor'> & { readonly required: boolean }) | undefined,
 ): CallTls {
@@ -56,8 +56,9 @@ export interface Connecting {
 }
 
 /**
- * @returns a verified connection, or undefined for plain text
- * @throws Error if there is none; no secret was sent
+ * Returns a verified TLS connection, or undefined if the call may use plain text.
+ *
+ * @throws Error if a required TLS connection cannot be established; no secret has been sent
  */
 export async function secureConnection(connecting: Connecting): Promise<TLSSocket | undefined> {
   const { address, tls, hasSecret, probe, signal } = connecting;

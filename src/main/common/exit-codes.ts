@@ -1,17 +1,22 @@
-/** Exit codes of `dure`, for whoever supervises it. */
+/** Exit codes of `dure`, for process supervisors and scripts. */
 
 export const EXIT = {
-  /** It could not start or go on: a port, a directory, a peer process. The message says what. */
+  /** Could not start or continue, for example because of a port, a directory or a peer. See the message. */
   failed: 1,
-  /** The configuration has problems; nothing was started. */
+  /** The configuration is invalid; nothing was started. */
   config: 2,
   /** `dure status --check`: the cluster is degraded or critical. */
   notWell: 2,
-  /** Storage lost data it had promised to keep, and no other replica can give it back; the operator must decide. */
+  /**
+   * Storage lost acknowledged data that no other replica can restore. The operator must decide how to
+   * proceed.
+   */
   storageLost: 3,
-  /** Storage failed while the node ran (an IO error, an fsync): start it again, it checks what it still has. */
+  /**
+   * Storage failed at run time (an I/O or fsync error). Restart the node: it verifies its data on startup.
+   */
   storageFailed: 4,
-  /** The node is no member of its cluster any more: it left, or was removed. Starting it again changes nothing. */
+  /** The node was decommissioned or removed from its cluster. Restarting it does not help. */
   notMember: 5,
   /** A bug in Dure. */
   bug: 70,

@@ -1,8 +1,9 @@
 /**
- * An HTTP request to a node, on `node:http`. Every call of a command or a node goes through here, and uses TLS as `call-tls.ts` says.
+ * The HTTP client for all calls to a node, from the CLI or from another node. `call-tls.ts` decides when it
+ * uses TLS.
  *
- * `fetch` would do, but it keeps the rules that protect people who browse: it refuses ports on which other
- * services are usual (10080, the HTTP port of `dure dev --port 8080`, is one), and no setting changes that.
+ * It uses `node:http` because `fetch` enforces the browsers' list of blocked ports, which cannot be disabled.
+ * The list includes 10080, the HTTP port of `dure dev --port 8080`.
  */
 
 import { type IncomingMessage, type RequestOptions, request } from 'node:http';
@@ -11,13 +12,13 @@ import { type CallTls, secureConnection, type TlsOffer } from './call-tls.ts';
 
 export interface HttpCall {
   readonly method?: 'GET' | 'POST' | 'PUT' | 'DELETE';
-  /** Sent as JSON; left out, nothing is. */
+  /** Sent as JSON, if present. */
   readonly body?: unknown;
   readonly headers?: Readonly<Record<string, string>>;
   readonly login?: Login | undefined;
   /** The response holds a secret. A request with an Authorization header always counts as secret. */
   readonly isSecret?: boolean;
-  /** The whole answer must be there by then, milliseconds; left out, it is waited for. */
+  /** Timeout for the complete response, in milliseconds. Default: none. */
   readonly timeoutMs?: number;
 }
 
@@ -44,20 +45,21 @@ export function headersOf(login: Login | undefined): Readonly<Record<string, str
 
 export interface HttpAnswer {
   readonly status: number;
-  /** The text as it comes. Read it to its end, or the connection stays. */
+  /** The body as a stream. Must be read to its end, or the connection stays open. */
   readonly chunks: AsyncIterable<string>;
 }
 
-/** An address as `host:port` shows it. */
+/** Formats `host:port`, with brackets around an IPv6 address. */
 export function addressWords(host: string, port: number): string {
   return `${host.includes(':') ? `[${host}]` : host}:${port}`;
 }
 
 /**
- * Redirects are not followed.
- * @param address `host:port` or `[::1]:port`.
- * @throws Error, here or while the answer is read: that of the system, with its `code`, or one named
- *   `TimeoutError` when the time was over. `wasNotSent` tells whether the node can have received the request.
+ * Sends a request. Redirects are not followed.
+ *
+ * @param address `host:port` or `[::1]:port`
+ * @throws Error here or while the body is read: a system error with its `code`, or one named `TimeoutError`.
+ *   `wasNotSent` determines whether the node can have received the request.
  */
 export async function httpCall(address: string, path: string, call: HttpCall = {}): Promise<HttpAnswer> {
   const { method = 'GET', body, login, timeoutMs } = call;
@@ -76,7 +78,7 @@ export async function httpCall(address: string, path: string, call: HttpCall = {
     unsent.add(reason);
     throw reason;
   });
-  // A connection of its own, closed after the answer.
+  // Each call uses its own connection, which is closed after the response.
   const connection = socket === undefined ? { agent: false } : { createConnection: () => socket };
   const response = await send(`http://${address}${path}`, { method, headers, signal, ...connection }, text);
   response.setEncoding('utf8');
@@ -86,7 +88,7 @@ export async function httpCall(address: string, path: string, call: HttpCall = {
 const unsent = new WeakSet<object>();
 const certificateRequired = 'ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED';
 
-/** Whether a call failed before the node received the request. */
+/** Returns true if a call failed before the node received the request. */
 export function wasNotSent(error: unknown): boolean {
   const { code } = error as NodeJS.ErrnoException;
   return code === 'ECONNREFUSED' || code === certificateRequired || unsent.has(error as object);
@@ -110,7 +112,7 @@ async function probeTls(address: string, signal: AbortSignal | undefined): Promi
   };
 }
 
-/** An answer that is cut off because its time is over ends as if the connection had broken: says which it was. */
+/** Yields the body. A timeout would look like a broken connection, so it is rethrown as a timeout. */
 async function* chunksOf(
   response: AsyncIterable<string>,
   signal: AbortSignal | undefined,
@@ -124,7 +126,7 @@ async function* chunksOf(
 
 const lengthMaxDefault = 16 * 1024 * 1024;
 
-/** Reads an answer to its end. @throws Error when it is longer than `lengthMax` characters. */
+/** Reads the whole body. @throws Error if it is longer than `lengthMax` characters. */
 export async function wholeText(
   { chunks }: HttpAnswer,
   lengthMax: number = lengthMaxDefault,
@@ -148,7 +150,7 @@ const words: Readonly<Record<string, string>> = {
     'it requires a client certificate: name one with --tls-certificate-file and --tls-key-file',
 };
 
-/** What went wrong with a call, for people. */
+/** Describes a failed call for the user. */
 export function problemWords(error: unknown, timeoutMs?: number): string {
   const { name, message, code } = error as NodeJS.ErrnoException;
   if (name === 'TimeoutError' && timeoutMs !== undefined) return `no answer within ${timeoutMs / 1000} s`;

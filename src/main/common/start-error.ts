@@ -1,9 +1,9 @@
-/** A start that cannot be: the one error by which the composition root tells people why. */
+/** The error by which the composition root reports that a node cannot start. */
 
 import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from './exit-codes.ts';
 
-/** A start that cannot be, with words for the operator and the exit code. */
+/** A startup failure, with a message for the operator and an exit code. */
 export class StartError extends Error {
   readonly exitCode: number;
 
@@ -13,7 +13,7 @@ export class StartError extends Error {
   }
 }
 
-/** What the system says of a port, in words. */
+/** Converts a failure to bind a port into a `StartError`. */
 export function portError(
   error: NodeJS.ErrnoException,
   config: NodeConfig,

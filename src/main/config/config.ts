@@ -1,9 +1,9 @@
 /**
- * The configuration of a node: read, checked as a whole, and made ready to use.
+ * Loads, validates and resolves a node's configuration.
  *
- * Whoever starts a node wants to hear of all mistakes at once, each with its place and what was
- * expected. So every setting is read by itself, and what settings mean together is checked for those
- * that could be read; only when nothing is wrong is there a configuration.
+ * All problems are reported at once, each with its location and the expected value. Each setting is therefore
+ * parsed independently, and checks across settings run on those that parsed. A configuration is returned only
+ * if there are no problems.
  */
 
 import { readFileSync } from 'node:fs';
@@ -32,55 +32,57 @@ import { type Gathered, gather, type Problem, type Sources, suggestion } from '.
 import { decodedText, withoutLineEnd } from './text.ts';
 import { checkTls, type PeerFiles, peerFilesOf, type TlsFiles, tlsFilesOf } from './tls.ts';
 
-/** A configuration without mistakes. */
+/** A validated configuration. */
 export interface NodeConfig {
   readonly nodeId: string;
   readonly clusterName: string;
-  /** Absolute. */
+  /** An absolute path. */
   readonly dataDir: string;
   /** Address to listen on. */
   readonly bind: string;
-  /** This node among the members. */
+  /** This node's entry in `members`. */
   readonly self: MemberConfig;
-  /** Those that found the cluster, at least this node. Once a topology is stored, that counts. */
+  /** The bootstrap members, including this node. Superseded once a topology is stored. */
   readonly members: readonly MemberConfig[];
-  /** `host:port` of members, over HTTP: whom a node that belongs to no cluster yet asks to take it in. */
+  /**
+   * HTTP addresses (`host:port`) of members to send a join request to, if this node is not yet in a cluster.
+   */
   readonly join: readonly string[];
-  /** With which it gets a certificate from the cluster that it joins. */
+  /** Used to obtain a certificate from the cluster being joined. */
   readonly joinToken: JoinToken | undefined;
   readonly partitions: number;
-  /** N as configured; a key has as many replicas as there are members, if those are fewer. */
+  /** The configured replication factor N. A cluster with fewer members keeps one replica on each. */
   readonly replicas: number;
   readonly policy: Policy;
   readonly policies: readonly PolicyRule[];
-  /** The same as it is written, for `policyTableOf`. */
+  /** The policies as written, before N is applied; see `policyTableOf`. */
   readonly policyWish: PolicyWish;
   readonly policyWishes: readonly PolicyRuleConfig[];
-  /** Classes of events, see `src/node/api/events.ts`. */
+  /** Keyspace event classes; see `src/node/api/events.ts`. */
   readonly notifyKeyspaceEvents: number;
   readonly storage: StorageConfig;
   readonly limits: LimitsConfig;
   readonly http: HttpConfig;
-  /** Undefined: clients cannot use TLS. Paths are absolute. */
+  /** Undefined if clients cannot use TLS. Paths are absolute. */
   readonly tls: TlsFiles | undefined;
-  /** Undefined: what the cluster makes itself counts, if anything. Paths are absolute. */
+  /** If undefined, the cluster's own CA is used, if it has one. Paths are absolute. */
   readonly peers: PeerFiles | undefined;
-  /** Other nodes may speak plain text; undefined: nothing is said of that. */
+  /** Whether plaintext peer connections are allowed; undefined if not configured. */
   readonly insecure: boolean | undefined;
   readonly password: string | undefined;
   readonly log: LogConfig;
-  /** Absolute path of the file it came from. */
+  /** Absolute path of the configuration file. */
   readonly file: string | undefined;
 }
 
 export interface Loaded {
-  /** Undefined when there are problems. */
+  /** Undefined if there are problems. */
   readonly config: NodeConfig | undefined;
   readonly problems: readonly Problem[];
   readonly warnings: readonly string[];
 }
 
-/** Loads a configuration. Never throws; starts nothing. */
+/** Loads a configuration. Never throws and starts nothing. */
 export function loadConfig(sources: Sources): Loaded {
   const gathered = gather(sources);
   const { values: read, issues } = readTree(gathered.tree);
@@ -96,7 +98,7 @@ export function loadConfig(sources: Sources): Loaded {
   });
   const password = passwordOf(values, gathered, sources, problems);
   const empty = emptySecuritySettings(gathered, sources.file);
-  // One message for each place: other problems there follow from the empty value.
+  // Report only the empty value: other problems at the same location follow from it.
   const all = [...empty, ...problems.filter(({ where }) => !empty.some((each) => each.where === where))];
   const config =
     all.length === 0
@@ -105,7 +107,7 @@ export function loadConfig(sources: Sources): Loaded {
   return { config, problems: all, warnings };
 }
 
-/** A token is as good as the addresses in it, and says the name of the cluster. */
+/** Expands a join token into its member addresses, and takes the default cluster name from it. */
 function withToken(values: Partial<RawConfig>, gathered: Gathered): TokenRead {
   const token = values.join?.map(readToken).find((each) => each !== undefined);
   if (token === undefined) return { values, token };
@@ -119,12 +121,12 @@ interface TokenRead {
   readonly token: JoinToken | undefined;
 }
 
-/** What the keys of a rule begin with as nodes know them. */
+/** Returns a rule's key prefix in stored form, including the database prefix. */
 function storedPrefix({ database, prefix }: PolicyRuleConfig): ByteString {
   return databasePrefix(database) + byteString(utf8Bytes(prefix));
 }
 
-/** The policies of a configuration with N replicas. An R or W beyond N, in a cluster that became smaller, is N. */
+/** Builds the policy table for `n` replicas. R and W are capped at `n`, since the cluster may have shrunk. */
 export function policyTableOf({ policyWish, policyWishes }: NodeConfig, n: number): PolicyTable {
   const capped = ({ r, w, ...rest }: PolicyWish): PolicyWish => ({
     ...rest,
@@ -137,7 +139,7 @@ export function policyTableOf({ policyWish, policyWishes }: NodeConfig, n: numbe
   return new PolicyTable(policyOfWish(capped(policyWish), n), rules, n);
 }
 
-/** The problems as lines for a person. */
+/** Formats problems for the user, one per line. */
 export function problemLines(problems: readonly Problem[]): string {
   const count = problems.length === 1 ? '1 problem' : `${problems.length} problems`;
   const lines = problems.map(({ where, message }) => `  ${where}: ${message}`);
@@ -153,7 +155,7 @@ function problemOf(issue: Issue, gathered: Gathered): Problem {
   return { where: gathered.whereOf(path), message };
 }
 
-/** The members with this node among them, or undefined when they cannot be told. */
+/** Returns the members, including this node, or undefined if a setting that they depend on is invalid. */
 function membersOf(
   values: Partial<RawConfig>,
   gathered: Gathered,
@@ -221,7 +223,7 @@ function membersOf(
   return members;
 }
 
-/** Whether a node that is to be taken in can be reached by those who take it. */
+/** Checks that a joining node has a peer port, and a member other than itself to contact. */
 function checkJoin({ join = [] }: Partial<RawConfig>, self: MemberConfig, tell: Tell): void {
   if (join.length === 0) return;
   if (self.peerPort === 0) tell(['join'], 'a node that joins a cluster needs a peer port; set ports.peer');
@@ -254,8 +256,8 @@ function checkMembers(members: readonly MemberConfig[], path: readonly string[],
 }
 
 /**
- * Policies are checked against N as the cluster wants it, not against the members there are now: it may grow. What
- * asks for more than there are is told, and asks for all of them until there are more.
+ * Validates policies against the configured N, not the current member count, since the cluster may grow. An R
+ * or W above the member count causes a warning, and requires all members until there are more.
  */
 function checkPolicies(
   values: Partial<RawConfig>,
@@ -266,7 +268,7 @@ function checkPolicies(
 ): void {
   if (values.replicas === undefined || members === undefined) return;
   const n = values.replicas;
-  // Whoever joins others learns from them how many they are.
+  // A joining node does not know the member count yet.
   const most = values.join !== undefined && values.join.length > 0 ? n : Math.min(n, members.length);
   const check = (wish: PolicyWish, path: readonly (string | number)[]): void => {
     for (const name of ['r', 'w'] as const) {
@@ -336,7 +338,7 @@ function checkStorage(values: Partial<RawConfig>, gathered: Gathered, problems: 
   }
 }
 
-/** Tombstone horizons: a margin that no honest write can miss, and an alarm that is not always on. */
+/** Checks that the tombstone horizon's margin covers any write in flight, and that its alarm can clear. */
 function checkHorizons(limits: LimitsConfig, tell: (path: string[], words: string) => void): void {
   const { horizonMarginMs, horizonAlarmMs, horizonIntervalMs, requestTimeoutMs, clockOffsetMaxMs } = limits;
   if (horizonMarginMs < requestTimeoutMs + 2 * clockOffsetMaxMs) {
@@ -356,8 +358,8 @@ function checkHorizons(limits: LimitsConfig, tell: (path: string[], words: strin
 }
 
 /**
- * The password itself, or that of its file: Docker and Kubernetes keep secrets in files. It never ends with a line end,
- * which files and variables have and nobody types.
+ * Returns the password, given directly or in a file (as Docker and Kubernetes secrets are). Trailing line
+ * ends are removed, since files and variables often have one by accident.
  */
 function passwordOf(
   { password, passwordFile }: Partial<RawConfig>,
@@ -388,7 +390,8 @@ function complete(
 ): Omit<NodeConfig, 'joinToken'> {
   const self = members.find((member) => member.id === values.nodeId)!;
   const n = values.replicas;
-  // A relative path in a file is meant from where the file lies, one in a flag from where one stands.
+  // A relative path is resolved against the configuration file's directory or, if it came from a flag or a
+  // variable, against the working directory.
   const fromFile = sources.file !== undefined && !gathered.isOverridden('dataDir');
   const base = fromFile ? dirname(resolve(sources.file)) : process.cwd();
   return {

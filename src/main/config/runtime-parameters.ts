@@ -1,6 +1,6 @@
 /**
- * What `CONFIG GET` shows and `CONFIG SET` changes, from the configuration of the node: Redis' own
- * names where there is such a thing (tools ask for some of them), ours under `dure-`.
+ * The parameters of `CONFIG GET` and `CONFIG SET`, derived from the node's configuration. They use Redis's
+ * names where an equivalent exists, since tools query those, and the prefix `dure-` otherwise.
  */
 
 import { bytesOf, utf8Text } from '../../base/bytes.ts';
@@ -15,7 +15,7 @@ import { DATABASE_COUNT } from '../../ring/databases.ts';
 import type { RespServer } from '../../server/resp-server.ts';
 import type { NodeConfig } from './config.ts';
 
-/** The parameters of a node whose RESP door is `server`. */
+/** Returns the parameters of a node whose Redis listener is `server`. */
 export function settingsOf(
   config: NodeConfig,
   server: RespServer,
@@ -62,7 +62,7 @@ export function settingsOf(
       () => (config.password === undefined ? '' : '********'),
       'ACL SETUSER default resetpass >PASSWORD gives another, on all nodes',
     ),
-    // What holds now: DURE.POLICY changes it, and no configuration.
+    // The policies in effect, which DURE.POLICY may have changed since the configuration was loaded.
     fixedSetting(
       'dure-policy',
       () => policyWords(node, (prefix) => prefix === ''),
@@ -100,7 +100,7 @@ export function settingsOf(
   ];
 }
 
-/** Of all nodes, so that it does not matter which of them a client writes to. */
+/** `notify-keyspace-events` is cluster metadata, so it applies whichever node a client writes to. */
 function eventsSetting({ notifyKeyspaceEvents }: NodeConfig, node: NodeApi): Setting {
   return {
     name: EVENTS_NOTE,
@@ -119,7 +119,7 @@ function eventsSetting({ notifyKeyspaceEvents }: NodeConfig, node: NodeApi): Set
   };
 }
 
-/** The policies of some prefixes in one line: `cart: PA/EC SIBLINGS; lock: PC/EC`. */
+/** Formats the policies of the selected prefixes on one line: `cart: PA/EC SIBLINGS; lock: PC/EC`. */
 function policyWords(node: NodeApi, isShown: (prefix: string) => boolean): string {
   return node
     .policies()

@@ -1,6 +1,6 @@
 /**
- * Every setting of a node: its place, kind, default and meaning. The YAML file, the flags, the
- * environment, `--help` and the messages about mistakes are all made from this one tree.
+ * The schema of a node's settings: path, type, default and description. The YAML keys, flags, environment
+ * variables, `--help` and validation messages are all derived from it.
  */
 
 import { domainToASCII } from 'node:url';
@@ -43,7 +43,7 @@ import {
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** What was read, or the problem with it in words. */
+/** A parsed value, or an error message. */
 type Reading<T> = { readonly value: T } | { readonly problem: string };
 
 function fieldsOf(value: unknown): Readonly<Record<string, unknown>> | undefined {
@@ -52,10 +52,10 @@ function fieldsOf(value: unknown): Readonly<Record<string, unknown>> | undefined
     : undefined;
 }
 
-/** The grammar is that of `dure policy`, of HTTP and of Redis commands: `policy-text.ts`. */
+/** Parses a policy with the same grammar as `dure policy`, HTTP and Redis commands (`policy-text.ts`). */
 function readPolicy(value: unknown): Reading<PolicyWish> {
   try {
-    // A word that is no policy at all is told what a file may say, not what a command line may.
+    // For an unknown single word, list the forms allowed in a file, not those of the command line.
     const isWord = typeof value === 'string' && !/[=\s]/.test(value);
     if (isWord && !Object.keys(POLICY_PRESETS).includes(value.toUpperCase())) {
       return { problem: `expected ${POLICY_FIELDS}; found ${show(value)}` };
@@ -68,7 +68,7 @@ function readPolicy(value: unknown): Reading<PolicyWish> {
 }
 
 export interface PolicyRuleConfig {
-  /** 0 if left out. */
+  /** Default: 0. */
   readonly database: number;
   readonly prefix: string;
   readonly policy: PolicyWish;
@@ -86,7 +86,7 @@ function readRule(value: unknown): Reading<PolicyRuleConfig> {
       problem: `database: expected a whole number from 0 to ${DATABASE_COUNT - 1}, found ${show(database)}`,
     };
   }
-  // A policy that stands alone is read by itself: what is wrong with it is told in its own words.
+  // Parse a lone `policy` field directly, so that its own error message is used.
   const isAlone = policy.policy !== undefined && Object.keys(policy).length === 1;
   const reading = readPolicy(isAlone ? policy.policy : policy);
   return 'problem' in reading
@@ -286,13 +286,13 @@ const limits = z.strictObject({
   ),
 });
 
-/** A name as browsers send it, perhaps with `*.` before it. */
+/** Normalizes a host name as browsers send it. It may begin with `*.`. */
 function hostPatternOf(word: string): string | undefined {
   const name = domainToASCII(word);
   return /^(\*\.)?[a-z0-9._-]{1,253}$/.test(name) ? name : undefined;
 }
 
-/** An origin as browsers send it: without a slash at its end and without the usual port. */
+/** Normalizes an origin as browsers send it: no trailing slash and no default port. */
 function originOf(word: string): string | undefined {
   if (!/^https?:\/\/[^\s/?#@]{1,260}\/?$/i.test(word)) return undefined;
   return URL.canParse(word) ? new URL(word).origin : undefined;
@@ -335,7 +335,7 @@ const log = z.strictObject({
   ),
 });
 
-/** What an editor is told of a section, or of the fields of a member: each with what it means. */
+/** Returns the JSON Schema of a section or a member, with a description for each field. */
 function fieldsSchema(shape: Readonly<Record<string, object>>): ValueSchema {
   const notes = Object.entries(shape).map(([name, type]) => [name, noteOf(type)!] as const);
   const required = notes.filter(([, { isRequired }]) => isRequired).map(([name]) => name);
@@ -379,7 +379,7 @@ const ruleSchema: ValueSchema = {
   additionalProperties: false,
 };
 
-/** The settings by name; a section is a group of settings. */
+/** The top-level settings and sections, by name. */
 const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
   nodeId: setting(NAME, 'n1', 'ID of this node; must never change'),
   clusterName: setting(NAME, 'dure', 'cluster name; nodes of another cluster are rejected'),
@@ -490,13 +490,13 @@ export function configJsonSchema(): object {
   };
 }
 
-/** A setting where it stands. */
+/** A setting's metadata, with its names in the file, on the command line and in the environment. */
 export interface SettingInfo extends SettingNote {
-  /** `storage.engine` */
+  /** For example `storage.engine`. */
   readonly path: string;
-  /** `storage-engine`, after the two dashes. */
+  /** For example `storage-engine`, without the leading dashes. */
   readonly flag: string;
-  /** `DURE_STORAGE_ENGINE` */
+  /** For example `DURE_STORAGE_ENGINE`. */
   readonly variable: string;
 }
 
@@ -518,7 +518,7 @@ function listSettings(): readonly SettingInfo[] {
   return infos;
 }
 
-/** Every setting, in the order of the tree. */
+/** All settings, in schema order. */
 export const SETTINGS: readonly SettingInfo[] = listSettings();
 
 export interface MemberConfig {
@@ -584,7 +584,7 @@ export interface LogConfig {
   readonly audit: 'off' | 'changes' | 'writes' | 'all';
 }
 
-/** The settings as read, each by itself: `config.ts` looks at what they mean together. */
+/** The individually parsed settings. `config.ts` validates their combination. */
 export interface RawConfig {
   readonly nodeId: string;
   readonly clusterName: string;
@@ -617,15 +617,15 @@ export interface RawConfig {
   readonly log: LogConfig;
 }
 
-/** A mistake: where, and what was expected. */
+/** A validation error and its path. */
 export interface Issue {
   readonly path: readonly (string | number)[];
   readonly message: string;
-  /** For a key that does not exist: its name, and those that do. */
+  /** Set if the error is an unknown key. */
   readonly unknownKey?: string;
 }
 
-/** Keys that exist at a place in the tree, for "did you mean". */
+/** Returns the valid keys at a path, for "did you mean" suggestions. */
 export function keysAt(path: readonly (string | number)[]): readonly string[] {
   const [first] = path;
   if (first === undefined) return Object.keys(tree);
@@ -633,7 +633,7 @@ export function keysAt(path: readonly (string | number)[]): readonly string[] {
   return Object.keys(sections[String(first)]?.shape ?? {});
 }
 
-/** Reads every setting; those that are wrong are left out and told. */
+/** Parses every setting. Invalid ones are omitted from `values` and reported in `issues`. */
 export function readTree(input: Readonly<Record<string, unknown>>): {
   readonly values: Partial<RawConfig>;
   readonly issues: readonly Issue[];
@@ -652,7 +652,7 @@ export function readTree(input: Readonly<Record<string, unknown>>): {
   return { values: values as Partial<RawConfig>, issues };
 }
 
-/** What a list looks like, for who wrote something else. */
+/** Example values, for the error message when a list was expected. */
 const lists: Readonly<Record<string, string>> = {
   members: 'a list such as [{id: n1, host: 10.0.0.1, respPort: 6371, peerPort: 7371}, …]',
   policies: 'a list such as [{prefix: "cart:", policy: PA/EC SIBLINGS}, …]',

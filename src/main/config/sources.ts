@@ -1,6 +1,6 @@
 /**
- * Where settings come from: a YAML file, `DURE_…` variables, `--flags`; the later one wins. What comes
- * out is one plain tree, and for each setting who set it, so that a message can point there.
+ * Merges the sources of settings, in rising precedence: a YAML file, `DURE_…` variables and flags. The result
+ * is one plain tree, and the origin of each setting for error messages.
  */
 
 import { readFileSync } from 'node:fs';
@@ -8,7 +8,7 @@ import { resolve } from 'node:path';
 import { SETTINGS, type SettingInfo } from './schema.ts';
 import { decodedText, isEmptyValue, readYaml, withoutLineEnd } from './text.ts';
 
-/** A problem of a configuration: where (`node.yaml:12 storage.engine`), and what was expected. */
+/** A configuration problem: its location (`node.yaml:12 storage.engine`) and what was expected. */
 export interface Problem {
   readonly where: string;
   readonly message: string;
@@ -17,21 +17,21 @@ export interface Problem {
 export interface Sources {
   /** Path of the YAML file, if there is one. */
   readonly file?: string | undefined;
-  /** By flag without dashes: `storage-engine`. */
+  /** By flag name without dashes, such as `storage-engine`. */
   readonly flags?: ReadonlyMap<string, string>;
   readonly environment?: Readonly<Record<string, string | undefined>>;
-  /** Instead of a file: the settings as a program has them, in the shape of the YAML file. */
+  /** Settings passed by an application instead of a file, in the shape of the YAML file. */
   readonly values?: Readonly<Record<string, unknown>>;
 }
 
 export interface Gathered {
   readonly tree: Readonly<Record<string, unknown>>;
-  /** Problems that keep a source from being read at all. */
+  /** Problems that made a source unreadable. */
   readonly problems: readonly Problem[];
   readonly warnings: readonly string[];
-  /** Words for the place where a setting (by path) was set. */
+  /** Describes where the setting at `path` was set. */
   readonly whereOf: (path: readonly (string | number)[]) => string;
-  /** Whether a flag or a variable set it, rather than the file. */
+  /** Returns true if a flag or a variable set the setting. */
   readonly isOverridden: (path: string) => boolean;
 }
 
@@ -44,7 +44,7 @@ interface FileRead {
   readonly lineOf: Lines;
 }
 
-/** Reads all sources. Never throws: what cannot be read is a problem. */
+/** Reads all sources. Never throws: an unreadable source is reported as a problem. */
 export function gather(sources: Sources): Gathered {
   const file = sources.file === undefined ? undefined : readFile(sources.file);
   const tree: Record<string, unknown> = file?.tree ?? { ...sources.values };
@@ -53,7 +53,7 @@ export function gather(sources: Sources): Gathered {
   const override = (info: SettingInfo, text: string, name: string): void => {
     const value = readText(info, text);
     if (value instanceof Error) problems.push({ where: name, message: value.message });
-    // `dure dev` writes it into a file that lies elsewhere.
+    // Make the path absolute, since `dure dev` copies it into a file in another directory.
     else if (info.path === 'passwordFile' && !isEmptyValue(text)) assign(tree, info.path, resolve(text));
     else assign(tree, info.path, value);
     overridden.set(info.path, name);
@@ -129,7 +129,7 @@ function readFile(path: string): FileRead {
   };
 }
 
-/** A flag's or a variable's text as a value: text stays text, everything else is read as YAML. */
+/** Converts the text of a flag or variable. Text settings are taken verbatim; others are parsed as YAML. */
 function readText(info: SettingInfo, text: string): unknown {
   if (info.text) return text;
   const { document, problems } = readYaml(text);
@@ -150,7 +150,7 @@ function assign(tree: Record<string, unknown>, path: string, value: unknown): vo
   tree[section!] = { ...old, [key]: value };
 }
 
-/** Variables that look like ours and are not. Only a warning: a platform may set some of its own. */
+/** Warns of unknown `DURE_…` variables. They are not errors, because a platform may set its own. */
 function strangeVariables(environment: Readonly<Record<string, string | undefined>>): string[] {
   const known = new Set(['DURE_CONFIG', 'DURE_USER', ...SETTINGS.map((info) => info.variable)]);
   return Object.keys(environment)
@@ -158,13 +158,13 @@ function strangeVariables(environment: Readonly<Record<string, string | undefine
     .map((name) => `the variable ${name} is not a setting${suggestion(name, [...known])}`);
 }
 
-/** Docker takes the quotes in a file of variables for a part of the value; a password may really have some. */
+/** Warns of quotes around the password. Docker keeps the quotes in an env file, but they may be intended. */
 function quotedPassword({ DURE_PASSWORD: text }: Readonly<Record<string, string | undefined>>): string[] {
   if (text === undefined || !/^(["']).+\1\s*$/s.test(text)) return [];
   return ['the quotes around DURE_PASSWORD are part of the password; remove them if that is not intended'];
 }
 
-/** `; did you mean "engine"?`, or nothing when no candidate is near. */
+/** Returns `; did you mean "engine"?`, or '' if no candidate is close. */
 export function suggestion(word: string, candidates: readonly string[]): string {
   let best: string | undefined;
   let bestDistance = Math.max(2, Math.floor(word.length / 3)) + 1;

@@ -1,28 +1,28 @@
 /**
- * From the bytes of a configuration to its values: the one place that knows how editors and shells save text.
+ * Decodes and parses configuration text, allowing for the ways in which editors and shells save it.
  *
- * What a file marks is undone here (its encoding, its line ends). What can only be guessed at is not: it is told,
- * with the line.
+ * Unambiguous differences (encoding, line ends) are normalized. Anything that would need a guess is reported
+ * with its line number.
  */
 
 import { isUtf8 } from 'node:buffer';
 import { type Alias, type Document, LineCounter, parseDocument, Scalar, visit } from 'yaml';
 
-/** A problem of a text, or what somebody should look at; the line counts from 1. */
+/** A problem or a warning. Lines are numbered from 1. */
 export interface TextNote {
   readonly line: number;
   readonly message: string;
 }
 
 export interface YamlText {
-  /** Undefined if the text is not YAML; `problems` say why. */
+  /** Undefined if the text is not valid YAML; see `problems`. */
   readonly document: Document | undefined;
   readonly problems: readonly TextNote[];
   readonly warnings: readonly TextNote[];
   readonly lineAt: (offset: number) => number;
 }
 
-/** Encodings by their first bytes, as YAML 1.2 tells them (5.2): a byte-order mark, or a first ASCII character. */
+/** Encoding detection as in YAML 1.2, section 5.2: by a byte-order mark, or by a first ASCII character. */
 const encodings: readonly (readonly [name: string, beginning: readonly (number | undefined)[]])[] = [
   ['utf-32', [0, 0, 0xfe, 0xff]],
   ['utf-32', [0, 0, 0]],
@@ -35,8 +35,9 @@ const encodings: readonly (readonly [name: string, beginning: readonly (number |
 ];
 
 /**
- * The text of a file, without a byte-order mark and with line feeds for line ends. Bytes that are none of UTF-8 become
- * U+FFFD. @throws Error for UTF-32
+ * Decodes a file, removing a byte-order mark and normalizing line ends to LF. Invalid UTF-8 becomes U+FFFD.
+ *
+ * @throws Error for UTF-32
  */
 export function decodedText(bytes: Uint8Array): string {
   const isLike = (beginning: readonly (number | undefined)[]): boolean =>
@@ -51,17 +52,20 @@ function withLineFeeds(text: string): string {
   return text.replace(/\r\n?/g, '\n');
 }
 
-/** Without the line ends behind it: files, and variables made of them, have one that nobody typed. */
+/** Removes trailing line ends, which files and variables read from files often have by accident. */
 export function withoutLineEnd(text: string): string {
   return text.replace(/[\r\n]+$/, '');
 }
 
-/** Null or blank. Docker passes the quotes of `NAME=""` in an environment file on as the value. */
+/**
+ * Returns true for null or blank text, and for the literal quotes that Docker passes for `NAME=""` in an env
+ * file.
+ */
 export function isEmptyValue(value: unknown): boolean {
   return value === null || (typeof value === 'string' && ['', '""', "''"].includes(value.trim()));
 }
 
-/** Why a text may not be YAML, where the parser only sees what follows from it. */
+/** Common causes of YAML syntax errors, of which the parser reports only the symptoms. */
 const causes: readonly (readonly [pattern: RegExp, message: string])[] = [
   [/^ *\t[ \t]*[^\s#]/m, 'the line is indented with a tab; YAML allows only spaces there'],
   [
@@ -74,7 +78,7 @@ const causes: readonly (readonly [pattern: RegExp, message: string])[] = [
 const legacyWords =
   'the line is not UTF-8 (a code page of Windows?), and it cannot be known which letters are meant; save the file as UTF-8';
 
-/** Reads YAML. @param bytes if the text came out of a file */
+/** Parses YAML. @param bytes the raw content, if the text came from a file */
 export function readYaml(text: string, bytes?: Uint8Array): YamlText {
   const counter = new LineCounter();
   const lineAt = (offset: number): number => counter.linePos(offset).line;
@@ -85,7 +89,7 @@ export function readYaml(text: string, bytes?: Uint8Array): YamlText {
   });
   const isForeign = bytes !== undefined && text.includes('\ufffd') && !isUtf8(bytes);
   if (document.errors.length > 0) {
-    // JSON is YAML too, and may be indented with anything.
+    // JSON is valid YAML, and may be indented with any whitespace.
     const isJson = text.trimStart().startsWith('{');
     const found = causes.map(([pattern, message]) => ({
       offset: isJson ? -1 : text.search(pattern),
@@ -94,7 +98,7 @@ export function readYaml(text: string, bytes?: Uint8Array): YamlText {
     if (isForeign) found.push({ offset: text.indexOf('\ufffd'), message: legacyWords });
     const known = found.filter(({ offset }) => offset >= 0);
     const errors = document.errors.map((error) => ({ offset: error.pos[0], message: error.message }));
-    // Behind a cause that is known, the parser stumbles over every line.
+    // After a known cause the parser fails on every line, so keep only its first error.
     const notes = [...known, ...(known.length > 0 ? errors.slice(0, 1) : errors)];
     const problems = notes.map(({ offset, message }) => ({
       line: lineAt(offset),
@@ -106,7 +110,10 @@ export function readYaml(text: string, bytes?: Uint8Array): YamlText {
   return { document, problems, warnings, lineAt };
 }
 
-/** Values that the parser reads otherwise than whoever typed them: mended where there is one meaning, else told. */
+/**
+ * Finds values that YAML parses differently from what was intended. Corrects unambiguous ones and reports the
+ * rest.
+ */
 function mend(
   document: Document,
   lineAt: (offset: number) => number,
@@ -122,7 +129,7 @@ function mend(
       const line = lineAt(range?.[0] ?? 0);
       if (isForeign && value.includes('\ufffd')) problems.push({ line, message: legacyWords });
       if (node.type !== Scalar.PLAIN) return;
-      // Blanks that YAML does not know, such as U+00A0.
+      // Trim whitespace that YAML does not recognize, such as U+00A0.
       node.value = value.trim();
       if (/^[“”„‟«»‘’‚].*[“”„‟«»‘’]$/s.test(value)) {
         const message = `the quotes of ${value} are typographic, and so belong to the value; type " in their place`;
@@ -133,7 +140,7 @@ function mend(
   return { problems, warnings };
 }
 
-/** `hosts: [*.example.com]`: to YAML a reference to something named before, and there is none. */
+/** Converts an unresolved alias to text: YAML parses `hosts: [*.example.com]` as a reference to an anchor. */
 function textOfAlias({ source, range }: Alias): Scalar {
   const text = new Scalar(`*${source}`);
   if (range) text.range = range;

@@ -1,4 +1,4 @@
-/** The settings of TLS: for clients (`tls`), and for the nodes among themselves (`peers`). */
+/** The TLS settings for client connections (`tls`) and for peer connections (`peers`). */
 
 import { dirname, resolve } from 'node:path';
 import { z } from 'zod';
@@ -58,18 +58,20 @@ export const PEERS_SECTION: z.ZodObject = z.strictObject({
   keyFile: optional(TEXT, 'none', 'private key of that certificate, in PEM'),
 });
 
-/** Where the certificate for clients lies. */
+/** The files for client-facing TLS. */
 export interface TlsFiles {
   readonly certificateFile: string;
   readonly keyFile: string;
   /** Verifies the HTTPS certificates of other members. */
   readonly authorityFile?: string;
   readonly clientAuthorityFile: string | undefined;
-  /** Clients of other machines must use TLS. */
+  /** Clients on other machines must use TLS. */
   readonly required: boolean;
 }
 
-/** What the nodes know each other by, as the configuration gives it: a certificate, or an authority that signs one. */
+/**
+ * The configured files for peer TLS: the CA, and either this node's certificate or the CA key to issue one.
+ */
 export interface PeerFiles {
   readonly authorityFile: string;
   readonly authorityKeyFile: string | undefined;
@@ -78,7 +80,9 @@ export interface PeerFiles {
 
 type Tell = (path: readonly string[], message: string) => void;
 
-/** A certificate and its key come together, and all else of TLS rests on them. */
+/**
+ * Checks that certificates and keys are set in pairs, and that settings which need a certificate have one.
+ */
 export function checkTls(tls: TlsConfig | undefined, peers: PeersConfig | undefined, tell: Tell): void {
   if (tls !== undefined) checkClients(tls, (key, message) => tell(['tls', key], message));
   if (peers !== undefined) checkPeers(peers, (key, message) => tell(['peers', key], message));
@@ -118,7 +122,7 @@ function checkPeers(
   else if (authorityFile === undefined && certificateFile !== undefined) tell('certificateFile', message);
 }
 
-/** Paths in a configuration file are meant from where that lies. */
+/** Returns a function that resolves paths against the configuration file's directory. */
 function fromFile(file: string | undefined): (path: string) => string {
   const base = file === undefined ? '' : dirname(resolve(file));
   return (path) => resolve(base, path);

@@ -1,15 +1,14 @@
 /**
- * The kinds of value a setting can have: how each is read, and how what was expected is said.
+ * The value types of settings, each with its parser and a description of what it expects.
  *
- * A setting is a zod type, so that structure, nesting and the gathering of all problems are zod's work;
- * the words are ours, because "expected a size such as 64MiB, found "lots"" helps and "invalid_type"
- * does not.
+ * A setting is a zod type, so zod handles structure, nesting and collecting all problems. The messages are
+ * custom, because "expected a size such as 64MiB, found "lots"" is more useful than "invalid_type".
  */
 
 import { z } from 'zod';
 import { readToken } from '../pki/join-token.ts';
 
-/** What an editor is told of a value: JSON Schema. Where it is left out, anything may stand. */
+/** The subset of JSON Schema used to describe values to editors. Omitted fields impose no constraint. */
 export interface ValueSchema {
   readonly type?: string;
   readonly enum?: readonly (string | number | boolean)[];
@@ -25,27 +24,27 @@ export interface ValueSchema {
   readonly description?: string;
 }
 
-/** A kind of value: its words, and what makes of an unknown the value or undefined. */
+/** A value type. `read` returns undefined for an invalid value. */
 export interface Kind<T> {
   /** Completes "expected …". */
   readonly expected: string;
   readonly read: (value: unknown) => T | undefined;
-  /** A flag or a variable is taken as it stands, not read as YAML. */
+  /** Take a flag or a variable verbatim, instead of parsing it as YAML. */
   readonly text?: boolean;
   readonly schema?: ValueSchema;
-  /** How a default is written for people; `String` if left out. */
+  /** Formats a default for display. Default: `String`. */
   readonly write?: (value: T) => string;
 }
 
-/** How a value is shown in a message: short, on one line. */
+/** Formats a value for an error message, truncated to one short line. */
 export function show(value: unknown): string {
   const text = JSON.stringify(value) ?? String(value);
   return text.length > 60 ? `${text.slice(0, 57)}...` : text;
 }
 
 /**
- * A word or a number as it was meant: without blanks around it, without the quotes that Docker leaves on a variable,
- * and in the narrow letters, where an East Asian keyboard gave wide ones.
+ * Normalizes a string: converts the full-width characters of East Asian keyboards, trims it, and removes the
+ * quotes that Docker leaves on a variable.
  */
 function plain(value: unknown): unknown {
   if (typeof value !== 'string') return value;
@@ -82,7 +81,7 @@ export const HOST: Kind<string> = {
   },
 };
 
-/** YAML 1.1 and Redis say yes and no, and a quoted `true` is meant as one. */
+/** Includes the yes/no forms of YAML 1.1 and Redis. Quoted values are accepted too. */
 const flagWords: Readonly<Record<string, boolean>> = {
   true: true,
   yes: true,
@@ -103,7 +102,7 @@ export const FLAG: Kind<boolean> = {
   },
 };
 
-/** A list in YAML, or in text: with commas, and perhaps in brackets. */
+/** Reads a YAML list, or comma-separated text with optional brackets. */
 function listOf(value: unknown): readonly unknown[] | undefined {
   if (Array.isArray(value)) return value.map(plain);
   if (typeof value !== 'string') return undefined;
@@ -113,9 +112,10 @@ function listOf(value: unknown): readonly unknown[] | undefined {
 }
 
 /**
- * A list of words.
- * @param pattern of one, as far as editors can tell
- * @param readWord what is made of one; undefined for a wrong one
+ * A list of strings.
+ *
+ * @param pattern an approximate pattern of one item, for editors
+ * @param parseItem normalizes one item, or returns undefined if it is invalid
  */
 export function words(
   expected: string,
@@ -148,7 +148,10 @@ const addresses = words(addressWords, '(http://)?[^\\s,/]+:[0-9]+/?|dure-join-[^
   return Number(port) >= 1 && Number(port) <= 65_535 ? `${host}:${Number(port)}` : undefined;
 });
 
-/** HTTP addresses; each becomes `host:port`. Tokens stay as they are. An empty variable is a mistake: a node would found another cluster. */
+/**
+ * HTTP addresses, normalized to `host:port`, or join tokens, which are left unchanged. An empty string is an
+ * error, because the node would bootstrap a new cluster.
+ */
 export const ADDRESSES: Kind<readonly string[]> = {
   ...addresses,
   read: (value) => (value === '' ? undefined : addresses.read(value)),
@@ -171,7 +174,7 @@ export function choice<const T extends string>(
   };
 }
 
-/** A number, also in quotes (as templates write them), and with `_` between thousands. */
+/** Reads a number, which may be quoted (as templates write it) and have `_` as a thousands separator. */
 function numberOf(value: unknown): number | undefined {
   const text = plain(value);
   if (typeof text === 'number') return text;
@@ -266,7 +269,7 @@ export function duration(min: number, max: number = 24 * 3_600_000): Kind<number
   };
 }
 
-/** A number, or one with its unit behind it; how great that is no pattern can tell. */
+/** The schema of a number with an optional unit. A pattern cannot check the range of the text form. */
 function withUnitSchema(minimum: number, maximum: number, unit: string): ValueSchema {
   const text = { type: 'string', pattern: `^[0-9]+(\\.[0-9]+)? ?${unit}$` };
   return { anyOf: [{ type: 'integer', minimum, maximum }, text] };
@@ -282,7 +285,7 @@ function inLargestUnit(
   return unit === undefined ? `${value}${smallest}` : `${value / unit[1]}${unit[0]}`;
 }
 
-/** @param ending what a unit may end with and mean the same */
+/** @param ending an optional suffix of the unit, such as the plural `s` */
 function withUnit(
   value: unknown,
   units: Readonly<Record<string, number>>,
@@ -299,13 +302,13 @@ function inRange(value: number | undefined, min: number, max: number): number | 
   return value !== undefined && Number.isInteger(value) && value >= min && value <= max ? value : undefined;
 }
 
-/** What is known of a setting beside its type. */
+/** A setting's metadata. */
 export interface SettingNote {
   readonly description: string;
   readonly expected: string;
-  /** A flag or a variable is taken as it stands, not read as YAML. */
+  /** Take a flag or a variable verbatim, instead of parsing it as YAML. */
   readonly text: boolean;
-  /** The default as it would be written, or what it follows from. */
+  /** The default as a user would write it, or a description of how it is derived. */
   readonly fallback: string;
   readonly schema?: ValueSchema | undefined;
   readonly isRequired?: boolean;
@@ -313,22 +316,22 @@ export interface SettingNote {
 
 const notes = new WeakMap<object, SettingNote>();
 
-/** The note of a setting; undefined for a section. */
+/** Returns a setting's metadata, or undefined for a section. */
 export function noteOf(type: object): SettingNote | undefined {
   return notes.get(type);
 }
 
-/** A setting with a default; an absent or empty (`key:`) one takes it. */
+/** A setting with a default, which applies if it is absent or empty (`key:`). */
 export function setting<T>(kind: Kind<T>, fallback: NoInfer<T>, description: string): z.ZodType<T> {
   return noted(kind, description, (kind.write ?? String)(fallback), fallback);
 }
 
-/** A setting that may be absent. `fallback` says in words what is done then. */
+/** An optional setting. `fallback` describes the behaviour if it is absent. */
 export function optional<T>(kind: Kind<T>, fallback: string, description: string): z.ZodType<T | undefined> {
   return noted(kind, description, fallback, undefined);
 }
 
-/** A setting that must be there. */
+/** A required setting. */
 export function required<T>(kind: Kind<T>, description: string): z.ZodType<T> {
   return describe(
     z
@@ -358,7 +361,7 @@ function noteFor<T>({ expected, text, schema }: Kind<T>, description: string): O
   return { description, expected, text: text ?? false, schema };
 }
 
-/** Notes a setting of a type of its own. */
+/** Attaches metadata to a setting that has a custom zod type. */
 export function describe<T extends z.ZodType>(type: T, note: SettingNote): T {
   notes.set(type, note);
   return type;

@@ -1,4 +1,4 @@
-/** A node of the crew of `dure dev`, and the process that it has now, or had last. */
+/** A node supervised by `dure dev`, and its current or most recent process. */
 
 import type { ChildProcess } from 'node:child_process';
 import type { ClusterNode } from './files.ts';
@@ -8,12 +8,12 @@ export interface Hand {
   readonly seat: Seat;
   readonly node: Omit<ClusterNode, 'pid'>;
   readonly pid: number;
-  /** It takes requests. */
+  /** True once the node has begun to serve requests. */
   readonly isReady: boolean;
   readonly isGone: boolean;
-  /** It is no member any more. */
+  /** Set once the node is no longer a member. */
   readonly departed: 'left' | 'removed' | undefined;
-  /** Ready, or gone before it was. */
+  /** Resolves when the node is ready, or has exited before that. */
   readonly settled: Promise<void>;
   readonly ended: Promise<void>;
 }
@@ -25,13 +25,13 @@ export class OwnHand implements Hand {
   isReady = false;
   isGone = false;
   departed: 'left' | 'removed' | undefined = undefined;
-  /** Undefined for a process that somebody else started, and while there is none. */
+  /** Undefined if no process is running, or if it was started externally. */
   child: ChildProcess | undefined = undefined;
-  /** To be started again if it falls over. */
+  /** True for a joining node, which is restarted if it crashes. */
   isNew: boolean;
-  /** To be started again when it has ended: somebody asked for that. */
+  /** True if a restart was requested: start the node again once it has exited. */
   isAwaited = false;
-  /** It was killed, and will have ended in a moment. */
+  /** True if the process was sent SIGKILL and is about to exit. */
   isKilled = false;
   starts = 0;
   #settled: PromiseWithResolvers<void> = Promise.withResolvers();
@@ -51,7 +51,7 @@ export class OwnHand implements Hand {
     return this.#ended.promise;
   }
 
-  /** It has a process. */
+  /** Records that a process has started. */
   begins(pid: number, child: ChildProcess | undefined): void {
     if (this.isGone) this.#ended = Promise.withResolvers();
     if (this.isGone || this.isReady) this.#settled = Promise.withResolvers();
@@ -69,7 +69,7 @@ export class OwnHand implements Hand {
     this.#settled.resolve();
   }
 
-  /** Its process has ended, and no other one follows. */
+  /** Records that the process has exited and is not being restarted. */
   goes(): void {
     this.child = undefined;
     this.isGone = true;

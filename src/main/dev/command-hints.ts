@@ -1,8 +1,8 @@
-/** Command lines for the nodes of `dure dev`, as they are told to people. */
+/** Formats the shell commands that `dure dev` suggests to the user. */
 
 import { relative, resolve } from 'node:path';
 
-/** Options by which other commands find this cluster: they look in `.dure` by themselves. */
+/** Returns the options that point another command at this cluster. The default, `.dure`, needs none. */
 export function whereWords(dataDir: string): string[] {
   return dataDir === resolve('.dure') ? [] : ['--data-dir', shortened(dataDir)];
 }
@@ -12,12 +12,12 @@ export function shortened(path: string): string {
   return near !== '' && !near.startsWith('..') ? near : path;
 }
 
-/** What starts a node again that `dure dev` had started. */
+/** Returns the command that restarts a node of `dure dev`. */
 export function restartCommand(dataDir: string, id: string): string {
   return commandOf(['npx', 'dure', 'dev', 'restart', id, ...whereWords(dataDir)]);
 }
 
-/** A command line that can be pasted into a shell. */
+/** Joins and quotes arguments so that they can be pasted into a shell. */
 export function commandOf(argv: readonly string[]): string {
   return argv
     .map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`))

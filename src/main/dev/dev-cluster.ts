@@ -1,10 +1,9 @@
 /**
- * `dure dev`: a whole cluster on this machine, one process a node, for trying things out.
+ * `dure dev`: runs a development cluster on this machine, with one process per node.
  *
- * Everything that can go wrong is looked at first (settings, ports, the data of an earlier run), so that either the
- * whole cluster starts or nothing does. Then the crew (`supervisor.ts`) is started, the terminal says where its nodes
- * are, and they are ended when told to stop. A cluster that had fewer nodes, or more, is brought to the number that is
- * asked for while it runs (`resize.ts`).
+ * Settings, ports and the data of an earlier run are checked first, so that either the whole cluster starts
+ * or nothing does. The supervisor (`supervisor.ts`) then starts the nodes and stops them on a signal. If the
+ * earlier run had a different number of nodes, the cluster is resized while it serves (`resize.ts`).
  */
 
 import { createServer } from 'node:net';
@@ -28,23 +27,23 @@ import { earlierSeats, hasChanged, portOf, SEATS_MAX, type Seat, seatOf } from '
 import { Crew, removedWords, signalOwner } from './supervisor.ts';
 
 export interface DevOptions {
-  /** Left out: as many as there were, or three. */
+  /** Default: as in the last run, otherwise three. */
   readonly nodes: number | undefined;
   /**
-   * RESP port of the first node; the others count up from it, peer ports from +1000, HTTP from +2000. Left out: as it
-   * was, or 6371.
+   * The first node's Redis port; the other nodes use the following ones. Peer ports are 1000 higher and HTTP
+   * ports 2000 higher. Default: as in the last run, otherwise 6371.
    */
   readonly port: number | undefined;
   readonly dataDir: string;
-  /** Settings for every node, by flag. */
+  /** Settings for every node, by flag name. */
   readonly flags: ReadonlyMap<string, string>;
-  /** Lets the number of nodes follow the load; left out, it stays. */
+  /** Enables autoscaling. */
   readonly autoscale: LocalAutoscale | undefined;
-  /** Found on the command line already. */
+  /** Problems already found on the command line. */
   readonly problems: readonly Problem[];
 }
 
-/** Settings that `dure dev` makes itself, for each node. */
+/** Settings that `dure dev` generates for each node. */
 export const DEV_OWN_SETTINGS: ReadonlySet<string> = new Set([
   'nodeId',
   'dataDir',
@@ -62,21 +61,21 @@ export const DEV_OWN_SETTINGS: ReadonlySet<string> = new Set([
 export const DEV_NODES_DEFAULT = 3;
 export const DEV_PORT_DEFAULT = 6371;
 
-/** The nodes of a run that was killed may still be ending. */
+/** How long to wait for ports: the nodes of a killed run may still be exiting. */
 const portPatienceMs = 3000;
 const portPollMs = 100;
-/** Until a node that does not end is killed, milliseconds. */
+/** How long to wait for a node to exit before killing it, in milliseconds. */
 const endPatienceMs = 10_000;
 
-/** What is to be started, and how many nodes there are to be in the end. */
+/** The nodes to start, and the target cluster size. */
 interface DevPlan {
   readonly seats: readonly Seat[];
-  /** Left out: as many as there are. */
+  /** Undefined to keep the current size. */
   readonly nodes: number | undefined;
   readonly port: number;
 }
 
-/** Runs the cluster until it is told to stop. @returns the exit code. */
+/** Runs the cluster until it is stopped. Returns the exit code. */
 export async function runDev(options: DevOptions): Promise<number> {
   const dataDir = resolve(options.dataDir);
   let earlier: ClusterFile | undefined;
@@ -125,7 +124,7 @@ function failed(message: string): number {
   return EXIT.failed;
 }
 
-/** Without those who were removed from the cluster while they did not run. */
+/** Drops the nodes that were removed from the cluster while they were not running. */
 function presentIn(dataDir: string, file: ClusterFile | undefined): ClusterFile | undefined {
   if (file === undefined) return undefined;
   const departed = departedFrom(
@@ -148,7 +147,9 @@ function planOf({ nodes, port }: DevOptions, earlier: ClusterFile | undefined): 
   return { seats, nodes: count, port: used };
 }
 
-/** Members keep their addresses once the cluster is not as it was founded. */
+/**
+ * Returns an error message if `--port` would change the addresses of a cluster whose membership has changed.
+ */
 function movedWords(
   dataDir: string,
   { port }: DevPlan,
@@ -163,7 +164,7 @@ function movedWords(
   );
 }
 
-/** The configuration the first node will have, or all problems with it. */
+/** Loads the first node's configuration, or returns all its problems. */
 function checked(
   options: DevOptions,
   { seats, nodes, port }: DevPlan,
@@ -187,12 +188,17 @@ function checked(
   return { config: loaded.config, problems: [...problems, ...loaded.problems] };
 }
 
-/** What flags and variables set, as a tree for the YAML file: a node is the same when started alone later. */
+/**
+ * Returns the settings from flags and variables as a tree for node.yaml, so that they also apply when a node
+ * is started on its own.
+ */
 function settingsOf(options: DevOptions): Readonly<Record<string, unknown>> {
   return gather({ flags: options.flags, environment: nodeEnvironment() }).tree;
 }
 
-/** The environment without what would make all nodes the same one. */
+/**
+ * Returns the environment without the variables that must differ between nodes, and without the autoscaler's.
+ */
 function nodeEnvironment(): NodeJS.ProcessEnv {
   const environment = { ...process.env };
   for (const info of SETTINGS) if (DEV_OWN_SETTINGS.has(info.path)) delete environment[info.variable];
@@ -202,8 +208,8 @@ function nodeEnvironment(): NodeJS.ProcessEnv {
 }
 
 /**
- * Ends nodes of an earlier run: those that were started by hand and outlived it, and those that are still ending since it
- * was killed. Who holds the data of a node is that node, whatever its process is.
+ * Stops the nodes of an earlier run: those started manually that outlived it, and those still exiting after
+ * it was killed. A node's process is identified by the lock on its data directory.
  */
 async function endEarlier(dataDir: string, { seats }: DevPlan): Promise<void> {
   const end = async (id: string): Promise<void> => {
@@ -221,7 +227,7 @@ async function endEarlier(dataDir: string, { seats }: DevPlan): Promise<void> {
   await Promise.all(seats.map(({ member }) => end(member.id)));
 }
 
-/** Tells every port that is taken, before anything is started. */
+/** Returns an error message that lists every port in use, or undefined if all are free. */
 async function portsTaken({ seats }: DevPlan): Promise<string | undefined> {
   const wanted = seats.flatMap(({ member: { respPort, peerPort, httpPort } }) => [
     respPort,
@@ -251,9 +257,9 @@ function isFree(port: number): Promise<boolean> {
 interface Cluster {
   readonly dataDir: string;
   readonly plan: DevPlan;
-  /** Of the first node. */
+  /** The first node's configuration. */
   readonly config: NodeConfig;
-  /** Of every node. */
+  /** Settings common to all nodes. */
   readonly settings: Readonly<Record<string, unknown>>;
   readonly autoscale: LocalAutoscale | undefined;
 }
@@ -264,7 +270,7 @@ async function runCluster(cluster: Cluster): Promise<number> {
   const isPretty = format === 'pretty' || (format === 'auto' && process.stdout.isTTY === true);
   const stopped = new Promise<void>((done) => {
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => done());
-    // Whoever read the output is gone (`dure dev | head`).
+    // The reader closed the pipe (`dure dev | head`).
     process.stdout.on('error', () => done());
   });
   const crew = new Crew({ dataDir, port: plan.port, settings, environment: nodeEnvironment(), isPretty });
@@ -293,7 +299,7 @@ async function runCluster(cluster: Cluster): Promise<number> {
   return 0;
 }
 
-/** Where the nodes are, and what to try. */
+/** Formats the welcome message: the nodes' addresses, and commands to try. */
 function welcome({ dataDir, plan, config }: Cluster, crew: Crew): string {
   const { replicas, policy, storage, http, password } = config;
   const { hands } = crew;

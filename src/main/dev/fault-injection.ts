@@ -1,6 +1,9 @@
 /**
- * What people may do to the nodes of `dure dev` on their page: kill, freeze, cut off, slow down, and bring back. The node whose page it is hands it
- * on to `dure dev`, its parent, which has said that it takes it. Nodes that were started otherwise have no such parent.
+ * The node's side of fault injection in `dure dev`: kill, freeze, isolate, slow down and revive, from the
+ * status page.
+ *
+ * The node that serves the page forwards the request over IPC to its parent, `dure dev`, which must have
+ * enabled fault injection first. It is unavailable on nodes started in any other way.
  */
 
 import type { LinkFault } from '../../adapters/net/link-faults.ts';
@@ -9,7 +12,7 @@ import type { Treat, TreatmentWord } from '../../http/page/fault-injection.ts';
 import type { CallTls } from '../common/call-tls.ts';
 import { addressWords, httpCall, problemWords, wholeText } from '../common/http-call.ts';
 
-/** A node answers or refuses within this, milliseconds. */
+/** Timeout for a call to another node, in milliseconds. */
 const answerMsMax = 15_000;
 
 export interface Treatment {
@@ -17,13 +20,13 @@ export interface Treatment {
   readonly treatment: TreatmentWord;
 }
 
-/** What `dure dev` says to a node. */
+/** An IPC message from `dure dev` to a node. */
 interface ParentMessage {
   readonly mayBreak?: true;
   readonly links?: LinkFault;
 }
 
-/** Hears which links `dure dev` wants cut off or slow; undefined for a node that has no such parent. */
+/** Subscribes to the link faults that `dure dev` injects. Undefined if the process has no IPC channel. */
 export const linksByParent: ((set: (fault: LinkFault) => void) => void) | undefined =
   process.send === undefined
     ? undefined
@@ -33,7 +36,7 @@ export const linksByParent: ((set: (fault: LinkFault) => void) => void) | undefi
         });
       };
 
-/** For the process of a node that was started by the command line. */
+/** Creates the fault injector of a node started from the command line. */
 export function treatmentByParent(tls: CallTls): Treat {
   let mayBreak = false;
   if (process.send !== undefined) {

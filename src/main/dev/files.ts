@@ -1,13 +1,12 @@
 /**
- * The files of `dure dev`: a configuration file for each node, and `cluster.json`, which says what runs.
+ * The files of `dure dev`.
  *
  * ```
- * .dure/cluster.json      who runs where, and the command line that starts each node alone; written anew at each
- *                         change
- * .dure/n1/node.yaml      its configuration
+ * .dure/cluster.json      each node's ports, process ID and command line; rewritten on every change
+ * .dure/n1/node.yaml      a node's configuration
  * .dure/n1/data/          its data
- * .dure/peers/            the authority of nodes that speak TLS, with --insecure false
- * .dure/.gitignore        keeps all of it out of version control
+ * .dure/peers/            the CA for peer TLS, with --insecure false
+ * .dure/.gitignore        keeps the directory out of version control
  * ```
  */
 
@@ -22,16 +21,16 @@ import { notedMembers } from '../process/identity-file.ts';
 /** A node in `cluster.json`. */
 export interface ClusterNode {
   readonly id: string;
-  /** 0 if it could not be started. */
+  /** 0 if the process could not be started. */
   readonly pid: number;
   readonly respPort: number;
   readonly peerPort: number;
   readonly httpPort: number;
   /** Path of its configuration file. */
   readonly config: string;
-  /** The command line that starts this node alone. */
+  /** The command line that starts this node on its own. */
   readonly argv: readonly string[];
-  /** It joined a cluster that was there; left out of its founders. */
+  /** True if the node joined an existing cluster; absent for bootstrap nodes. */
   readonly joined?: boolean;
 }
 
@@ -39,15 +38,16 @@ export interface ClusterFile {
   readonly nodes: readonly ClusterNode[];
 }
 
-/** The data directory of a node. */
+/** Returns a node's data directory. */
 export function dataOf(dataDir: string, id: string): string {
   return join(dataDir, id, 'data');
 }
 
 /**
- * The cluster of an earlier run, or undefined when there was none. Where its file is damaged or gone, the folders of the
- * nodes say who was there.
- * @throws when it is damaged, and there are none
+ * Reads `cluster.json`, or returns undefined if there was no earlier run. If the file is corrupt or missing,
+ * it is reconstructed from the nodes' directories.
+ *
+ * @throws Error if the file is corrupt and there are no node directories
  */
 export function readClusterFile(dataDir: string): ClusterFile | undefined {
   const path = join(dataDir, 'cluster.json');
@@ -73,7 +73,7 @@ function nodesByFolders(dataDir: string): ClusterNode[] {
     .sort((a, b) => Number(a.slice(1)) - Number(b.slice(1)));
   const settings = ids.map((id) => settingsIn(join(dataDir, id, 'node.yaml')));
   const ports = new Map<string, Ports>();
-  // Members name each other: one file that is whole is enough.
+  // Every node's files list the other members, so one intact file is enough.
   for (const id of ids) {
     for (const { id: other, http } of notedMembers({ dataDir: dataOf(dataDir, id) })?.members ?? []) {
       const httpPort = Number(http.split(':').at(-1));
@@ -105,7 +105,7 @@ function namesIn(directory: string): string[] {
   }
 }
 
-/** Nothing where the file is damaged. */
+/** Returns no settings if the file is unreadable. */
 function settingsIn(path: string): Readonly<Record<string, unknown>> {
   try {
     return (parse(readFileSync(path, 'utf8')) as Record<string, unknown> | null) ?? {};
@@ -114,11 +114,11 @@ function settingsIn(path: string): Readonly<Record<string, unknown>> {
   }
 }
 
-/** Which of these nodes were members of the cluster and are none any more, as far as any of them has noted. */
+/** Returns those of `ids` that were members but are not in the latest members file of any of them. */
 export function departedFrom(dataDir: string, ids: readonly string[]): ReadonlySet<string> {
   const noted = ids.map((id) => notedMembers({ dataDir: dataOf(dataDir, id) }));
   const latest = noted.reduce((a, b) => ((b?.epoch ?? 0) > (a?.epoch ?? 0) ? b : a), undefined);
-  // Who noted nothing was never taken in.
+  // A node without a members file never joined.
   return new Set(
     ids.filter((id, i) => noted[i] !== undefined && !latest!.members.some((member) => member.id === id)),
   );
@@ -128,12 +128,12 @@ export function writeClusterFile(dataDir: string, file: ClusterFile): void {
   writeDurably(join(dataDir, 'cluster.json'), `${JSON.stringify(file, undefined, 2)}\n`);
 }
 
-/** What `dure dev` itself puts into its folder. */
+/** The names that `dure dev` itself creates in its directory. */
 const ownNames = /^(n\d{1,3}|lock(\.db|\.new|\.\d+)?|cluster\.json(\.new)?|peers)$/;
 
 /**
- * Keeps the folder out of version control: it holds data, and perhaps a password. Not one that holds anything else, be it
- * a project.
+ * Writes a `.gitignore`, since the directory holds data and possibly a password. Skipped if the directory
+ * contains anything else, as it may be a project.
  */
 export function ignoreFolder(dataDir: string): void {
   if (namesIn(dataDir).every((name) => ownNames.test(name))) writeDurably(join(dataDir, '.gitignore'), '*\n');
@@ -143,7 +143,7 @@ const heading = `# Generated by "dure dev" at each start, which overwrites any e
 # To customize it, copy it and run "dure start --config FILE".
 `;
 
-/** Writes the configuration file of a node. @returns its path. */
+/** Writes a node's configuration file and returns its path. */
 export function writeNodeFile(
   dataDir: string,
   nodeId: string,

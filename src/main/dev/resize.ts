@@ -1,6 +1,6 @@
 /**
- * How `dure dev` makes its cluster larger or smaller: one node after the other joins, or leaves, and the terminal
- * says how far it is. The cluster serves all the while.
+ * Resizes the cluster of `dure dev` while it serves requests. Nodes join or are decommissioned one at a time,
+ * and progress is printed.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -14,11 +14,11 @@ import type { Crew, Hand } from './supervisor.ts';
 
 const lookEveryMs = 250;
 const askMs = 2000;
-/** A line at most this often, milliseconds. */
+/** Minimum interval between progress lines, in milliseconds. */
 const tellEveryMs = 2000;
-/** After so long it is said what is waited for, milliseconds. */
+/** After this many milliseconds, explain what the change is waiting for. */
 const slowMs = 5000;
-/** A member that left ends by itself; how long that is waited for, milliseconds. */
+/** How long to wait for a decommissioned node to exit, in milliseconds. */
 const endMs = 15_000;
 
 export interface ResizeOptions {
@@ -38,7 +38,7 @@ export class Resize {
     this.#options = options;
   }
 
-  /** Brings the cluster to this many nodes, unless the crew is stopped meanwhile. @returns whether it came to that */
+  /** Resizes the cluster to `count` nodes, unless the supervisor stops first. Returns true on success. */
   async to(count: number): Promise<boolean> {
     const { crew, out } = this.#options;
     if (crew.hands.length === count) return true;
@@ -57,7 +57,7 @@ export class Resize {
     const hand = crew.hire();
     const { id, respPort } = hand.node;
     out.write(`${id} joins, at port ${respPort}.\n`);
-    // One that is not wanted any more ends by itself.
+    // If the join is cancelled, the node exits by itself.
     const endOf = ({ phase, members }: TopologyAnswer): End | undefined =>
       phase === 'steady' && members.some((member) => member.id === id) ? 'done' : undefined;
     const end = await this.#wait(endOf, () => hand.isGone);
@@ -78,7 +78,7 @@ export class Resize {
     const endOf = ({ phase, epoch, members }: TopologyAnswer): End | undefined => {
       if (phase !== 'steady') return undefined;
       if (!members.some((member) => member.id === id)) return 'done';
-      // Somebody else may cancel it: then all is as before, in a later epoch.
+      // A steady later epoch that still contains the node means that the change was cancelled.
       return epoch > asked.epoch ? 'cancelled' : undefined;
     };
     const end = await this.#wait(endOf, () => false);
@@ -92,7 +92,7 @@ export class Resize {
     return true;
   }
 
-  /** Asks the others, one after the other, until one takes it. @returns what that one answered */
+  /** Tries the other nodes in order until one accepts the decommission request, and returns its response. */
   async #askToLeave({ node }: Hand): Promise<TopologyAnswer | undefined> {
     const { crew, login } = this.#options;
     const call = { path: `/v1/nodes/${node.id}/leave`, method: 'POST' } as const;
@@ -110,10 +110,11 @@ export class Resize {
   }
 
   /**
-   * Looks again and again, and tells how far the change is.
-   * @param endOf how it ended, by the latest page
-   * @param isLost nobody waits for it any more
-   * @returns how it ended; undefined if it is lost, or the crew is stopped
+   * Polls the topology and prints progress until the change ends.
+   *
+   * @param outcomeOf returns the outcome according to the latest topology, if the change has ended
+   * @param isAbandoned returns true to stop waiting
+   * @returns the outcome; undefined if the change was abandoned or the supervisor is stopping
    */
   async #wait(
     endOf: (answer: TopologyAnswer) => End | undefined,
@@ -150,7 +151,7 @@ export class Resize {
     return lookAtTopology(asked, login, askMs);
   }
 
-  /** A line, not the same again, and not too often. */
+  /** Prints a line, unless it repeats the previous one or follows it too soon. */
   #tell(line: string): void {
     const now = performance.now();
     if (line === this.#told || now - this.#toldAt < tellEveryMs) return;

@@ -1,8 +1,8 @@
 /**
- * `dure dev restart n2`: asks the `dure dev` that runs to start a node again, in its own terminal.
+ * `dure dev restart n2`: asks the running `dure dev` to restart a node.
  *
- * An empty file `restart` in the folder of the node is the request. `dure dev` takes it by renaming it, and removes it when
- * the node is ready, or has ended before it was.
+ * The request is an empty file `restart` in the node's directory. `dure dev` claims it by renaming it, and
+ * deletes it when the node is ready or has exited before that.
  */
 
 import { existsSync, renameSync, rmSync, writeFileSync } from 'node:fs';
@@ -14,7 +14,7 @@ import { lockOwner } from '../process/directory-lock.ts';
 import { dataOf, readClusterFile } from './files.ts';
 
 const lookMs = 50;
-/** A node that opens a large database takes its time, milliseconds. */
+/** Generous, because opening a large database takes time. */
 const answerMsMax = 300_000;
 
 function requestOf(dataDir: string, id: string): string {
@@ -25,7 +25,7 @@ function takenOf(dataDir: string, id: string): string {
   return join(dataDir, id, 'restarting');
 }
 
-/** @returns whether somebody asks for a restart, for the first time */
+/** Claims a pending restart request. Returns false if there is none. */
 export function takeRequest(dataDir: string, id: string): boolean {
   const path = requestOf(dataDir, id);
   if (!existsSync(path)) return false;
@@ -33,12 +33,12 @@ export function takeRequest(dataDir: string, id: string): boolean {
   return true;
 }
 
-/** What was asked for is done, or cannot be. */
+/** Marks a claimed request as finished, whether or not it succeeded. */
 export function answerRequest(dataDir: string, id: string): void {
   rmSync(takenOf(dataDir, id), { force: true });
 }
 
-/** Has a node started again, and waits until it is ready. @returns the exit code */
+/** Requests a restart and waits until the node is ready. Returns the exit code. */
 export async function runDevRestart(id: string, dataDir: string): Promise<number> {
   const fault = (words: string): number => {
     process.stderr.write(`dure: ${words}\n`);

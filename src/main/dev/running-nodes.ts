@@ -1,8 +1,8 @@
 /**
- * Who runs in a data directory of `dure dev`: the nodes of an earlier run, and those that are to come.
+ * Assigns IDs and ports to the nodes of `dure dev`, both those of an earlier run and new ones.
  *
- * A seat is a name and its ports. Founders are told who the other founders are; whoever comes later is told the addresses
- * of the others, and asks to be taken in.
+ * Bootstrap nodes are configured with the list of all bootstrap nodes. Later nodes are configured with the
+ * others' addresses, and join through them.
  */
 
 import { existsSync } from 'node:fs';
@@ -14,15 +14,15 @@ import { type ClusterFile, type ClusterNode, dataOf, writeNodeFile } from './fil
 
 export interface Seat {
   readonly member: MemberConfig;
-  /** It came to a cluster that was there: it is not one of the founders. */
+  /** True if the node joined an existing cluster; false for a bootstrap node. */
   readonly joined: boolean;
 }
 
 export const HOST_OF_DEV = '127.0.0.1';
-/** Names and ports of so many nodes are kept apart. */
+/** The maximum number of nodes. */
 export const SEATS_MAX = 100;
 
-/** The seat of node `n{number}` of a cluster whose first node has RESP port `port`. */
+/** Returns the spec of node `n{number}` in a cluster whose first node has Redis port `port`. */
 export function seatOf(number: number, port: number, joined: boolean): Seat {
   const i = number - 1;
   const ports = { respPort: port + i, peerPort: port + 1000 + i, httpPort: port + 2000 + i };
@@ -33,22 +33,22 @@ function numberOf(id: string): number {
   return Number(/^n(\d{1,3})$/.exec(id)?.[1] ?? 0);
 }
 
-/** The RESP port of node `n1` in an earlier run. */
+/** Returns the base port of an earlier run: the Redis port of node `n1`. */
 export function portOf({ nodes }: ClusterFile): number | undefined {
   const [first] = nodes;
   const number = numberOf(first?.id ?? '');
-  // Where the files were damaged nobody knows the ports.
+  // The ports are unknown if the files were corrupt.
   return first === undefined || number === 0 || !(first.respPort > 0)
     ? undefined
     : first.respPort - number + 1;
 }
 
-/** The seats of an earlier run, at this port. */
+/** Returns the specs of an earlier run's nodes, for the base port `port`. */
 export function earlierSeats({ nodes }: ClusterFile, port: number): Seat[] {
   return nodes.map(({ id, joined }) => seatOf(numberOf(id), port, joined === true));
 }
 
-/** Whether a cluster is not any more as it was founded: then its addresses stay as they are. */
+/** Returns true if the membership has changed since bootstrap, after which addresses must not change. */
 export function hasChanged(dataDir: string, { nodes }: ClusterFile): boolean {
   return nodes.some(({ id, joined }) => {
     const noted = notedMembers({ dataDir: dataOf(dataDir, id) });
@@ -56,7 +56,7 @@ export function hasChanged(dataDir: string, { nodes }: ClusterFile): boolean {
   });
 }
 
-/** A seat for one more: the first name that nobody has, and of which no data are left. */
+/** Returns a spec for a new node, with the first ID that is unused and has no leftover directory. */
 export function nextSeat(dataDir: string, seats: readonly Seat[], port: number): Seat | undefined {
   for (let number = 1; number <= SEATS_MAX; number++) {
     const seat = seatOf(number, port, true);
@@ -67,7 +67,7 @@ export function nextSeat(dataDir: string, seats: readonly Seat[], port: number):
   return undefined;
 }
 
-/** Writes the configuration of a node. @returns its path. */
+/** Writes a node's configuration file and returns its path. */
 export function writeSeat(
   dataDir: string,
   seat: Seat,
@@ -84,7 +84,7 @@ export function writeSeat(
   return writeNodeFile(dataDir, member.id, [member], { ...settings, join: addresses });
 }
 
-/** A node as `cluster.json` has it. */
+/** Returns a node's entry in `cluster.json`. */
 export function nodeOf(
   { member, joined }: Seat,
   config: string,

@@ -1,12 +1,12 @@
 /**
- * The processes of `dure dev`: one a node, started, watched and ended.
+ * The supervisor of `dure dev`: starts, monitors and stops one child process per node.
  *
- * Starts each, passes on what each says, tells when one is gone and how to bring it back, and lets those go that have left
- * the cluster. None is started again unless that is asked for (`dure dev restart`), but for a newcomer that falls over
- * before it is taken in: it has no data to look at yet.
+ * It forwards the children's output, reports an exit together with the command to restart the node, and drops
+ * nodes that have left the cluster. A node is restarted only on request (`dure dev restart`). The exception
+ * is a joining node that crashes, which has no data to inspect yet.
  *
- * A node may also be started by the command line that this tells. That process is no child of this one, but it is the node
- * whose data it has locked: so it counts as one of the crew, and ends with it.
+ * A node may also be restarted manually with the printed command line. That process is not a child, but it is
+ * identified by the lock on the node's data directory, adopted, and stopped with the others.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -25,43 +25,43 @@ import { nextSeat, nodeOf, type Seat, writeSeat } from './running-nodes.ts';
 
 export type { Hand } from './child-process.ts';
 
-/** What a node says to `dure dev`. */
+/** An IPC message from a node to `dure dev`. */
 interface NodeMessage {
   readonly ready?: true;
   readonly departed?: 'left' | 'removed';
   readonly treat?: Treatment;
 }
 
-/** What is done to the links of a node: in each direction so many milliseconds. */
+/** The link faults that can be injected. The delay applies in each direction. */
 const linkFaults = {
   cut: { isCut: true, delayMs: 0 },
   slow: { isCut: false, delayMs: 100 },
   mend: { isCut: false, delayMs: 0 },
 } as const;
 const killAfterMs = 10_000;
-/** A newcomer that ended is started again so often, each time after a pause, milliseconds. */
+/** How many times a crashing joining node is started, and the pause between attempts in milliseconds. */
 const startsMax = 5;
 const startAgainMs = 1000;
-/** How often it is looked for requests, and for nodes that others started, milliseconds. */
+/** Interval between checks for restart requests and externally started nodes, in milliseconds. */
 const lookMs = 250;
-/** Beside this file: a source here, JavaScript in the package. */
+/** The CLI entry point: TypeScript in a checkout, JavaScript in the package. */
 const script = fileURLToPath(import.meta.url).replace(/dev[\\/]supervisor(\.[jt]s)$/, 'cli$1');
 
 export interface CrewOptions {
   readonly dataDir: string;
-  /** RESP port of node `n1`. */
+  /** Redis port of node `n1`. */
   readonly port: number;
-  /** Settings of every node. */
+  /** Settings common to all nodes. */
   readonly settings: Readonly<Record<string, unknown>>;
-  /** For the processes, without what would make all nodes the same one. */
+  /** The children's environment, without the variables that must differ between nodes. */
   readonly environment: NodeJS.ProcessEnv;
-  /** Lines are for people: each says which node it is from. */
+  /** Use human-readable logs, and prefix each line with its node ID. */
   readonly isPretty: boolean;
 }
 
 export class Crew {
   readonly #options: CrewOptions;
-  /** In the order in which they came. */
+  /** In start order. */
   readonly #hands: OwnHand[] = [];
   readonly #terminal: boolean = process.stdout.isTTY === true;
   #isStopping = false;
@@ -73,7 +73,7 @@ export class Crew {
     this.#looking = setInterval(() => this.#look(), lookMs);
   }
 
-  /** Everybody who was started, but those who have left the cluster. */
+  /** All nodes that were started and have not left the cluster. */
   get hands(): readonly Hand[] {
     return this.#members;
   }
@@ -86,18 +86,18 @@ export class Crew {
     return this.#isStopping;
   }
 
-  /** Settles when no process is left. */
+  /** Resolves when all processes have exited. */
   get emptied(): Promise<void> {
     return this.#emptied.promise;
   }
 
-  /** Starts the nodes that belong to the cluster. */
+  /** Starts the cluster's existing nodes. */
   start(seats: readonly Seat[]): void {
     for (const seat of seats) this.#start(seat, seats, false);
     this.#writeFile();
   }
 
-  /** Starts one more, which joins. @throws Error when there is no name left */
+  /** Starts a new node, which joins by itself. @throws Error if no node ID is left */
   hire(): Hand {
     const { dataDir, port } = this.#options;
     const seats = this.#hands.map(({ seat }) => seat);
@@ -108,13 +108,13 @@ export class Crew {
     return hand;
   }
 
-  /** A newcomer is a member like the others: should it end, that is told, and it is not started again. */
+  /** Marks a node as joined. From now on its exit is reported, and it is not restarted automatically. */
   settledIn({ seat }: Hand): void {
     const hand = this.#hands.find((each) => each.seat === seat);
     if (hand !== undefined) hand.isNew = false;
   }
 
-  /** Ends all processes: asks them to, and kills those that do not within ten seconds. */
+  /** Stops all processes with SIGTERM, and kills those that have not exited after ten seconds. */
   async stop(): Promise<void> {
     this.#isStopping = true;
     for (const hand of this.#hands) if (!hand.isGone) this.#end(hand);
@@ -133,7 +133,7 @@ export class Crew {
     return hand;
   }
 
-  /** Starts a process for a node that has none. */
+  /** Starts a process for a node that is not running. */
   #run(hand: OwnHand): void {
     const child = this.#spawn(hand);
     hand.begins(child.pid ?? 0, child);
@@ -143,7 +143,7 @@ export class Crew {
       if (message.ready !== true) return;
       hand.serves();
       answerRequest(this.#options.dataDir, hand.node.id);
-      // Its page offers from now on what `#treat` does.
+      // Enable fault injection on the node's status page.
       child.send({ mayBreak: true }, () => {});
     });
     const gone = (code: number | null, signal: string | null): void => {
@@ -168,7 +168,7 @@ export class Crew {
     return child;
   }
 
-  /** Asks a process to end, and kills it when it does not. */
+  /** Sends SIGTERM, and SIGKILL if the process does not exit in time. */
   #end(hand: OwnHand): void {
     const { pid, node } = hand;
     this.#signal(hand, 'SIGTERM');
@@ -187,7 +187,12 @@ export class Crew {
     else signalOwner(dataOf(this.#options.dataDir, node.id), pid, signal);
   }
 
-  /** The process of a node has ended. @param how in words @param hasFailed not because it was told to */
+  /**
+   * Handles the exit of a node's process.
+   *
+   * @param how a description of the exit
+   * @param hasFailed true unless it exited cleanly
+   */
   #gone(hand: OwnHand, how: string, hasFailed: boolean): void {
     if (!this.#isStopping && hand.departed === undefined) {
       if (hand.isAwaited) {
@@ -211,7 +216,7 @@ export class Crew {
     this.#emptied.resolve();
   }
 
-  /** Does to a node what somebody asked for on the page, so as to see what the others make of it. */
+  /** Executes a fault-injection request from the status page. */
   #treat({ id, treatment }: Treatment): void {
     if (treatment === 'add') {
       if (!this.#isStopping) this.#add();
@@ -229,7 +234,7 @@ export class Crew {
     else this.#signal(hand, 'SIGCONT');
   }
 
-  /** Starts one more because somebody asked for it: it joins by itself. */
+  /** Adds a node on request from the status page. */
   #add(): void {
     try {
       const hand = this.hire();
@@ -252,7 +257,7 @@ export class Crew {
     }, startAgainMs);
   }
 
-  /** Does what was asked for, and sees what others did. */
+  /** Handles restart requests, and detects the start and exit of external processes. */
   #look(): void {
     const { dataDir } = this.#options;
     if (!this.#isStopping) {
@@ -263,14 +268,14 @@ export class Crew {
       const { id } = hand.node;
       const isOver = !hand.isGone && hand.child === undefined;
       if (!isOver || lockOwner(dataOf(dataDir, id)) === hand.pid) continue;
-      // Nobody tells the exit code of a process that somebody else started.
+      // The exit code of an external process is unavailable, so check the members files.
       const ids = this.#members.map(({ node }) => node.id);
       if (departedFrom(dataDir, ids).has(id)) hand.departed = 'removed';
       this.#gone(hand, 'has exited', false);
     }
   }
 
-  /** Ends the process of a node, if it has one, and starts it. */
+  /** Stops a node's process if it is running, and starts a new one. */
   #restart(hand: OwnHand): void {
     if (hand.isGone) {
       this.#run(hand);
@@ -281,7 +286,7 @@ export class Crew {
     this.#end(hand);
   }
 
-  /** Takes in nodes that ended here and were started by somebody else. */
+  /** Adopts nodes that exited and were then started externally. */
   #adopt(): void {
     for (const hand of this.#members) {
       const { id } = hand.node;
@@ -294,7 +299,7 @@ export class Crew {
     }
   }
 
-  /** Passes on what a node writes, line by line, so that lines of two nodes never mix. */
+  /** Forwards a node's output line by line, so that the output of two nodes never mixes within a line. */
   #pass(id: string, child: ChildProcess): void {
     const prefix = this.#options.isPretty ? `${id} | ` : '';
     for (const [from, to] of [
@@ -305,13 +310,13 @@ export class Crew {
     }
   }
 
-  /** Tells that a process ended: how to bring it back; or, when it has left the cluster, that it is done. */
+  /** Reports an exit, with the command to restart the node unless it has left the cluster. */
   #tellLoss({ node, pid, isReady, departed }: OwnHand, how: string): void {
     const others = this.hands.filter(({ isGone }) => !isGone).length;
     const { dataDir } = this.#options;
     if (departed !== undefined) {
       const hasLeft = departed === 'left';
-      // What it held was given away before it left; of one that was removed, that cannot be said.
+      // A decommissioned node has transferred all its data. A removed one may not have, so its data is kept.
       if (hasLeft) rmSync(join(dataDir, node.id), { recursive: true, force: true, maxRetries: 3 });
       this.#writeFile();
       const words = hasLeft
@@ -320,7 +325,7 @@ export class Crew {
       process.stdout.write(`${words}\n`);
       return;
     }
-    // Where no node is left, this process ends too.
+    // If no node is left, `dure dev` exits too, and cannot restart anything.
     const restart = others === 0 ? [] : ['or', `  ${restartCommand(dataDir, node.id)}`];
     const words = [
       `dure: ${node.id} (process ${pid}) ${how}${isReady ? '' : ' before it was ready'}. ${others} of ` +
@@ -331,7 +336,9 @@ export class Crew {
     process.stderr.write(`${words.join('\n')}\n`);
   }
 
-  /** It is made anew from the folders of the nodes where it is missing, so a full disk ends nobody. */
+  /**
+   * Writes `cluster.json`. A failure, such as a full disk, is not fatal, since the file can be reconstructed.
+   */
   #writeFile(): void {
     const nodes = this.hands.map(({ node: { id, ...rest }, pid }) => ({ id, pid, ...rest }));
     try {
@@ -350,12 +357,13 @@ export function removedWords(dataDir: string, id: string): string {
   return `${id} was removed: its data stays in ${join(dataDir, id)}.`;
 }
 
-/** Signals a process that holds the data of a node, if it still does. */
+/** Signals process `pid` if it still holds the lock on `directory`. */
 export function signalOwner(directory: string, pid: number, signal: NodeJS.Signals): void {
   if (lockOwner(directory) !== pid) return;
   try {
     process.kill(pid, signal);
   } catch {
-    // It has just ended, or belongs to somebody else: whoever needs its data or its ports says so.
+    // The process has just exited, or belongs to another user. If it still holds the data or ports, that is
+    // reported later.
   }
 }

@@ -1,8 +1,10 @@
 /**
- * Lets nodes into a cluster that speaks TLS: gives tokens, and signs the certificate of whoever comes with one.
+ * Enrolls nodes in a cluster that uses peer TLS: issues join tokens, and signs a certificate for a node that
+ * presents one.
  *
- * A token is known only to the member that made it, in memory. So it is used up with certainty, and gone with the process. A
- * name that belongs to a member is given to nobody but by a token for just this name: who was let in as n5 cannot come as n1.
+ * A token is stored only in the memory of the member that issued it, so single use is easy to enforce, and a
+ * restart invalidates it. A certificate for an existing member's ID requires a token for exactly that ID, or
+ * that member's current certificate. A node admitted as n5 therefore cannot impersonate n1.
  */
 
 import { createHash, createPublicKey, randomBytes, X509Certificate } from 'node:crypto';
@@ -33,32 +35,32 @@ export interface NewcomersParts {
   readonly security: {
     readonly tls: PeerTls;
     readonly certificates: Certificates;
-    /** If this node holds its key. */
+    /** Set if this node holds the CA key. */
     readonly authority: Signed | undefined;
   };
-  /** As of now. */
+  /** Returns the current topology. */
   readonly topology: () => Topology;
   readonly log: Log;
 }
 
 interface Entry {
-  /** The one name that it is good for; undefined: any that no member has. */
+  /** The only node ID that the token is valid for; undefined for any ID that is not a member's. */
   readonly nodeId: string | undefined;
   readonly expiresAt: number;
   usedBy?: string;
 }
 
 const tokenMs = 30 * 60_000;
-/** Remembered, until they expire. */
+/** Maximum number of unexpired tokens. */
 const tokensMax = 1000;
-/** Members that a token names. */
+/** Maximum number of member addresses in a token. */
 const addressesMax = 5;
-/** As in a configuration (`NAME` there). */
+/** The same pattern as `NAME` in the configuration. */
 const namePattern = /^[A-Za-z0-9._-]{1,64}$/;
 
 export class Newcomers {
   readonly #parts: NewcomersParts;
-  /** By the hash of their secrets. */
+  /** By the hash of the token's secret. */
   readonly #tokens: Map<string, Entry> = new Map();
 
   constructor(parts: NewcomersParts) {
@@ -67,8 +69,10 @@ export class Newcomers {
   }
 
   /**
-   * @param nodeId for a member that lost its certificate; left out, the token is for a newcomer with a name of its own
-   * @throws CodedError `unavailable` if this member does not hold the key of the authority
+   * Issues a join token.
+   *
+   * @param nodeId a member that has lost its certificate; omit it for a joining node
+   * @throws CodedError `unavailable` if this member does not hold the CA key
    */
   makeToken(nodeId?: string): TokenAnswer {
     const { config, security, topology, log } = this.#parts;
@@ -111,7 +115,7 @@ export class Newcomers {
     try {
       const request = JSON.parse(await lineFrom(socket)) as SignRequest & Partial<TopologyRequest>;
       if (request.topology === true) {
-        // Everybody may see it, over HTTP too: what counts is who tells it.
+        // The topology is public, over HTTP too. This connection authenticates its source.
         const topology = Buffer.from(encodeTopology(this.#parts.topology())).toString('base64');
         socket.on('error', () => {});
         socket.end(`${JSON.stringify({ topology } satisfies TopologyAnswer)}\n`);
@@ -130,7 +134,7 @@ export class Newcomers {
     socket.end(`${JSON.stringify(answer)}\n`);
   }
 
-  /** Says why a request is not signed. A token that is good for it is used up. */
+  /** Returns why a signing request is rejected, or undefined if it is valid. A valid token is consumed. */
   #refusalOf({ nodeId, secret }: SignRequest, socket: TLSSocket): string | undefined {
     if (!namePattern.test(String(nodeId))) return 'that is not a valid node ID';
     const isMember = this.#parts.topology().has(String(nodeId));

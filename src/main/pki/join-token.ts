@@ -1,17 +1,18 @@
 /**
- * What `dure node token` gives to a newcomer: whom to ask, by what to know them, and a secret that is good once. So nothing else
- * has to be copied. It goes where the addresses of members go (`join`), and stays there as nothing more than these.
+ * The join token that `dure node token` issues. It holds the members' addresses, the signer's key fingerprint
+ * and a single-use secret, so nothing else has to be copied to a joining node. It is given in the `join`
+ * setting, and after the join it serves only as a list of addresses.
  */
 
 export interface JoinToken {
   readonly cluster: string;
-  /** HTTP addresses of members, as `join` has them. */
+  /** HTTP addresses of members, in the format of `join`. */
   readonly members: readonly string[];
-  /** `host:port` of the member that made the token, where other nodes reach it. */
+  /** Peer address (`host:port`) of the member that issued the token. */
   readonly signer: string;
-  /** SHA-256 of the public key that this member shows, base64url. */
+  /** SHA-256 of that member's public key, in base64url. */
   readonly signerKey: string;
-  /** Base64url. */
+  /** In base64url. */
   readonly secret: string;
 }
 
@@ -22,7 +23,7 @@ export function writeToken(token: JoinToken): string {
   return mark + Buffer.from(JSON.stringify(token)).toString('base64url');
 }
 
-/** @returns undefined for a text that is no token; one that is cut off is none either */
+/** Parses a token. Returns undefined if the text is not a token, or is truncated. */
 export function readToken(text: string): JoinToken | undefined {
   if (!text.startsWith(mark)) return undefined;
   try {
