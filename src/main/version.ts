@@ -1,4 +1,4 @@
-/** The version of this package, from its manifest: two folders up, or three in what is built (`dist/`). */
+/** The package version from package.json, which is two folders up in the sources and three in `dist/`. */
 
 import { existsSync, readFileSync } from 'node:fs';
 

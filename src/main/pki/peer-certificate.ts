@@ -1,9 +1,10 @@
 /**
- * The certificate that a node shows other nodes: found, asked for or made at its start, kept up to date while it runs, and what
- * stands on it: TLS, and the signing of newcomers by those members that hold the key of the authority.
+ * Manages the certificate that a node presents to its peers: loads, requests or issues it at startup, and
+ * renews it at run time. Also sets up peer TLS and the enrollment of joining nodes.
  *
- * A certificate of the cluster's own lasts a year, and is renewed in the last third of it: by the node itself if it
- * holds the authority, else by a member that does, which knows the node by the certificate of before.
+ * A certificate from the cluster's own CA is valid for a year, and is renewed in the last third of that time.
+ * A node that holds the CA key renews its own. Any other node asks a member that holds the key, and
+ * authenticates with its current certificate.
  */
 
 import { X509Certificate } from 'node:crypto';
@@ -38,14 +39,14 @@ import {
 export interface PeerCertificateParts {
   readonly config: NodeConfig;
   readonly files: OwnFiles;
-  /** The cluster makes it, and not somebody else. */
+  /** True if the cluster issues the certificate; false if the operator supplies it. */
   readonly isOwn: boolean;
   readonly log: Log;
 }
 
-/** Between two looks whether the certificate is to be renewed, milliseconds. */
+/** Interval between renewal checks, in milliseconds. */
 const lookEveryMs = 3_600_000;
-/** From the start to the first, milliseconds: the others are reached by then. */
+/** Delay before the first check, in milliseconds, so that peers are connected by then. */
 const firstLookMs = 10_000;
 
 export class PeerCertificate {
@@ -61,7 +62,7 @@ export class PeerCertificate {
     this.tls = new PeerTls({ certificates, isRequired, log: parts.log });
   }
 
-  /** @throws StartError; Error, in words, for files that cannot be used */
+  /** @throws StartError; Error if the files are unusable */
   static async open(parts: PeerCertificateParts): Promise<PeerCertificate> {
     const { files, isOwn, log } = parts;
     if (isOwn) await findOwn(parts);
@@ -81,7 +82,7 @@ export class PeerCertificate {
     return this.tls.isRequired ? (host, port) => this.tls.dial(host, port, HTTP_PROTOCOL) : undefined;
   }
 
-  /** @throws StartError if members would refuse this node's certificate because it names another node */
+  /** @throws StartError if members would reject this node's certificate because it names another node */
   checkName(): void {
     const { config, files } = this.#parts;
     const names = namesIn(new X509Certificate(this.certificates.now.cert).subjectAltName);
@@ -92,15 +93,16 @@ export class PeerCertificate {
     );
   }
 
-  /** The authority, if this node holds its key and may sign. */
+  /** The CA, if this node holds its key. */
   get authority(): Signed | undefined {
     return authorityIn(this.#parts.files);
   }
 
   /**
-   * Lets newcomers in, and keeps the certificate up to date, from now on.
+   * Starts enrolling joining nodes and renewing the certificate.
+   *
    * @param unproven see `TcpTransport.unproven`
-   * @returns what operators are shown
+   * @returns the view shown to operators
    */
   attend(
     node: Pick<NodeApi, 'topology'>,
@@ -121,8 +123,8 @@ export class PeerCertificate {
   }
 
   /**
-   * What somebody tells over HTTP of who the members are counts only if a member that proves who it is says so. Undefined where plain
-   * text will do.
+   * Verifies a topology received over HTTP, by fetching it again from an authenticated member. Undefined if
+   * plain text is allowed.
    */
   get confirm(): Confirm | undefined {
     if (!this.tls.isRequired) return undefined;
@@ -145,7 +147,7 @@ export class PeerCertificate {
     };
   }
 
-  /** Renews the certificate when it is time. @param members who may be asked, as of now */
+  /** Schedules the renewal checks. @param members returns the current members, which may be asked to sign */
   #keep(members: () => readonly PeerAddress[]): void {
     const lookIn = (ms: number): void => {
       this.#timer = setTimeout(() => {
@@ -156,7 +158,7 @@ export class PeerCertificate {
     lookIn(firstLookMs);
   }
 
-  /** Renews the certificate if it is time. Never throws. */
+  /** Renews the certificate if it is due. Never throws. */
   async renew(members: readonly PeerAddress[]): Promise<void> {
     const { files, config, log } = this.#parts;
     const problems: string[] = [];
@@ -194,7 +196,7 @@ export class PeerCertificate {
   }
 }
 
-/** Sees to it that there is a certificate that can be used. @throws StartError; Error */
+/** Ensures that a usable certificate exists. @throws StartError; Error */
 async function findOwn({ config, files, log }: PeerCertificateParts): Promise<void> {
   const state = stateOf(files);
   if (state === 'good') return;
@@ -204,7 +206,7 @@ async function findOwn({ config, files, log }: PeerCertificateParts): Promise<vo
     await signOwn(files, authority, nodeId);
     return;
   }
-  // The others renew it as soon as this node is among them.
+  // Still valid: a member renews it once this node has started.
   if (state === 'due') return;
   if (joinToken === undefined) {
     const what =

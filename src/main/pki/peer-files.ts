@@ -1,13 +1,13 @@
 /**
- * What the cluster itself makes for TLS between its nodes, in the folder `peers` of the data directory:
+ * The files that the cluster generates for peer TLS, in the folder `peers` of the data directory:
  *
  * ```
- * authority.crt    whom the nodes of the cluster believe
- * authority.key    only where the authority was made, or where somebody copied it to: signs newcomers
- * node.crt, .key   what this node shows
+ * authority.crt    the CA certificate that the cluster's nodes trust
+ * authority.key    the CA key, which signs for joining nodes; only where it was created or copied to
+ * node.crt, .key   this node's certificate and private key
  * ```
  *
- * Certificates are made by a package of its own that takes a tenth of a second to load: only when one is made.
+ * The library that creates certificates takes a tenth of a second to load, so it is imported on demand.
  */
 
 import { createPublicKey, X509Certificate } from 'node:crypto';
@@ -24,10 +24,10 @@ export interface OwnFiles {
   readonly keyFile: string;
 }
 
-/** Only for the node itself. */
+/** Readable by the owner only. */
 const secretMode = 0o600;
 
-/** Where the files are; those of the authority are elsewhere if the configuration names them. */
+/** Returns the files' paths. The configuration may override those of the CA. */
 export function ownFilesOf({ dataDir, peers }: Pick<NodeConfig, 'dataDir' | 'peers'>): OwnFiles {
   const at = (name: string): string => join(dataDir, 'peers', name);
   return {
@@ -38,13 +38,13 @@ export function ownFilesOf({ dataDir, peers }: Pick<NodeConfig, 'dataDir' | 'pee
   };
 }
 
-/** The authority, if this node may sign; undefined if it does not hold its key. @throws the system's error */
+/** Reads the CA, or returns undefined if this node does not hold its key. @throws a file system error */
 export function authorityIn({ authorityFile, authorityKeyFile }: OwnFiles): Signed | undefined {
   if (!existsSync(authorityKeyFile)) return undefined;
   return { cert: readFileSync(authorityFile, 'utf8'), key: readFileSync(authorityKeyFile, 'utf8') };
 }
 
-/** Makes an authority for a new cluster. */
+/** Creates the CA of a new cluster. */
 export async function foundAuthority(files: OwnFiles, clusterName: string): Promise<void> {
   const { makeAuthority } = await import('../../adapters/net/certificate-authority.ts');
   const { cert, key } = makeAuthority(clusterName);
@@ -54,8 +54,8 @@ export async function foundAuthority(files: OwnFiles, clusterName: string): Prom
 }
 
 /**
- * The settings of all nodes of a `dure dev` that is to speak TLS (`--insecure false`): with an authority in its folder, which is
- * made at first use. They are as they were if nobody asked for TLS, or named an authority.
+ * Adds a CA to the settings of `dure dev --insecure false`, creating it in `folder` on first use. Returns the
+ * settings unchanged if TLS was not requested or a CA is configured.
  */
 export async function withDevAuthority(
   settings: Readonly<Record<string, unknown>>,
@@ -69,7 +69,9 @@ export async function withDevAuthority(
   return { ...settings, peers: { authorityFile, authorityKeyFile } };
 }
 
-/** The public key of this node, in PEM. Its key is made if there is none: it stays the same, whatever is signed. */
+/**
+ * Returns this node's public key in PEM. The key pair is generated on first use, and is kept across renewals.
+ */
 export async function publicKeyOf({ keyFile }: OwnFiles): Promise<string> {
   if (!existsSync(keyFile)) {
     const { makeKey } = await import('../../adapters/net/certificate-authority.ts');
@@ -79,14 +81,14 @@ export async function publicKeyOf({ keyFile }: OwnFiles): Promise<string> {
   return createPublicKey(readFileSync(keyFile)).export({ type: 'spki', format: 'pem' }).toString();
 }
 
-/** Signs the certificate of this node. */
+/** Issues this node's certificate with the CA key. */
 export async function signOwn(files: OwnFiles, authority: Signed, nodeId: string): Promise<void> {
   const publicKey = await publicKeyOf(files);
   const { signNode } = await import('../../adapters/net/certificate-authority.ts');
   writeDurably(files.certificateFile, signNode(authority, nodeId, publicKey));
 }
 
-/** How a certificate is: `due` may be used, and is to be renewed, since the last third of its time has begun. */
+/** `due` means usable, but in the last third of its validity and so due for renewal. */
 export type CertificateState = 'none' | 'useless' | 'due' | 'good';
 
 export function stateOf({ certificateFile, authorityFile }: OwnFiles): CertificateState {
@@ -94,7 +96,7 @@ export function stateOf({ certificateFile, authorityFile }: OwnFiles): Certifica
   try {
     const own = new X509Certificate(readFileSync(certificateFile));
     const [from, to, now] = [Date.parse(own.validFrom), Date.parse(own.validTo), Date.now()];
-    // Another authority may sign now.
+    // The CA may have been replaced.
     if (now > to || !own.checkIssued(new X509Certificate(readFileSync(authorityFile)))) return 'useless';
     return now > to - (to - from) / 3 ? 'due' : 'good';
   } catch {

@@ -1,17 +1,17 @@
 /**
- * Decides how a node speaks with other nodes, and gets what it needs for that.
+ * Decides whether a node uses TLS with its peers, and obtains a certificate if it does.
  *
- * | It has | and `insecure` is | It speaks |
+ * | Certificate | `insecure` | Peer connections |
  * |---|---|---|
- * | a certificate: named in the configuration, or made by the cluster | not set, or false | TLS only |
- * | a certificate | true | TLS with those who can, plain text with the others |
- * | none, and listens on loopback | not set | plain text: nobody else reaches it, and nothing is to cost more |
- * | none, and listens elsewhere | true | plain text |
- * | none, and listens elsewhere | not set | see `withoutCertificate` |
+ * | configured, or issued by the cluster | unset or false | TLS only |
+ * | configured, or issued by the cluster | true | TLS with peers that support it, otherwise plain text |
+ * | none, listening on loopback | unset | plain text: no other host can connect, so TLS would only add cost |
+ * | none, listening elsewhere | true | plain text |
+ * | none, listening elsewhere | unset | see `withoutCertificate` |
  *
- * `insecure` came after the first release. What runs without it goes on, with a warning: a cluster that would not start after
- * an upgrade, or a node that could not come back to it, is worse than one that is as open as it was. Only who founds a
- * cluster anew is asked to choose; a founder who is alone needs to choose nothing, since there is nobody yet to agree with.
+ * `insecure` was added after the first release. Existing clusters that do not set it continue in plain text
+ * with a warning, since failing to start or rejoin after an upgrade would be worse. Only a new cluster must
+ * choose, and not even that if it is bootstrapped from a single node, which creates its own CA.
  */
 
 import { existsSync } from 'node:fs';
@@ -31,14 +31,15 @@ import { foundAuthority, type OwnFiles, ownFilesOf } from './peer-files.ts';
 export interface PeerSecurityParts {
   readonly config: NodeConfig;
   readonly log: Log;
-  /** The node has a directory of its own. */
+  /** True if the node has a data directory. */
   readonly hasDirectory: boolean;
   readonly isEmbedded: boolean;
 }
 
 /**
- * @returns undefined for plain text
- * @throws StartError if the files cannot be used, or somebody has to choose
+ * Returns the node's peer certificate, or undefined for plain text.
+ *
+ * @throws StartError if the files are unusable, or the operator must choose between TLS and plain text
  */
 export async function securePeers(parts: PeerSecurityParts): Promise<PeerCertificate | undefined> {
   const { config, log, hasDirectory } = parts;
@@ -67,7 +68,7 @@ export async function securePeers(parts: PeerSecurityParts): Promise<PeerCertifi
   }
 }
 
-/** Whether this node has a certificate of the cluster's own authority; if not, it is seen to whether it gets one now. */
+/** Returns true if this node has, or is to get, a certificate from the cluster's own CA. */
 async function hasOwn(parts: PeerSecurityParts, files: OwnFiles): Promise<boolean> {
   const { config, hasDirectory } = parts;
   if (config.peers !== undefined || config.joinToken !== undefined) return true;
@@ -80,17 +81,22 @@ const plainMeaning =
   'anyone who can reach the peer port can read and write all data; see docs/operating/security.md to ' +
   'enable TLS between nodes, or set "insecure: true" if this is intended';
 
-/** @returns whether there is an authority now. @throws StartError */
+/**
+ * Handles a node that has no certificate: creates a CA, continues in plain text, or requires the operator to
+ * choose. Returns true if it is to use TLS.
+ *
+ * @throws StartError
+ */
 async function withoutCertificate(
   { config, log, hasDirectory, isEmbedded }: PeerSecurityParts,
   files: OwnFiles,
 ): Promise<boolean> {
   const isAlone = config.members.length === 1 && config.join.length === 0;
   const isAsked = config.insecure === false;
-  // It is told then that it needs a token.
+  // A later step reports that it needs a join token.
   if (isAsked && config.join.length > 0) return true;
-  // What an application or a cluster of the first release does not say it could not know of. Of what the memory engine
-  // held nothing is left that would tell.
+  // An embedding application or an existing cluster may predate `insecure`. The memory engine leaves no data
+  // that would show whether its cluster is new.
   const isOlder = isEmbedded || config.storage.engine === 'memory' || wasUsed(config);
   if (isAlone && hasDirectory && (isAsked || !isOlder)) {
     await foundAuthority(files, config.clusterName);
@@ -115,14 +121,14 @@ function isLocal(host: string): boolean {
   return host === 'localhost' || isLoopback(host);
 }
 
-/** Whether the data directory has been used by a node. */
+/** Returns true if a node has used the data directory before. */
 function wasUsed({ dataDir }: NodeConfig): boolean {
   return (
     readIdentity({ dataDir }) !== undefined || existsSync(storeDirectory(dataDir)) || hasLevelDb(dataDir)
   );
 }
 
-/** Whether another member is there: then this one comes back to a cluster, and has lost its disk. */
+/** Returns true if another member responds, in which case this node is rejoining after losing its disk. */
 async function isRunning(config: NodeConfig): Promise<boolean> {
   const addresses = config.members.filter(({ httpPort }) => httpPort > 0);
   const news = await askForNews(

@@ -1,9 +1,10 @@
 /**
- * What a node asks a member before it is one of its peers: to sign its certificate, or who the members are. It dials the port
- * for peers by TLS, says that it is a newcomer, and sends one line of JSON; the answer is a line, too.
+ * The enrollment protocol, by which a node that is not connected as a peer asks a member to sign its
+ * certificate or to send the topology. The node connects to the peer port with TLS and the enrollment ALPN
+ * protocol. The request and the response are each one line of JSON.
  *
- * For a certificate it sends its name and its public key, and what lets it ask: a token, or the certificate that it has. Its private
- * key stays where it is.
+ * A signing request carries the node's ID and public key, and is authorized by a join token or by the node's
+ * current certificate. The private key never leaves the node.
  */
 
 import { createHash } from 'node:crypto';
@@ -13,23 +14,23 @@ import type { JoinToken } from './join-token.ts';
 
 export interface SignRequest {
   readonly nodeId: string;
-  /** PEM. */
+  /** In PEM. */
   readonly publicKey: string;
-  /** Of a token; left out, the certificate counts with which it is asked. */
+  /** The join token's secret. If absent, the connection's client certificate authorizes the request. */
   readonly secret?: string;
 }
 
-/** Asks who the members are. */
+/** A request for the current topology. */
 export interface TopologyRequest {
   readonly topology: true;
 }
 
 export interface TopologyAnswer {
-  /** As nodes exchange it, base64. */
+  /** The topology's wire encoding, in base64. */
   readonly topology: string;
 }
 
-/** In PEM. */
+/** The signed certificate and the CA certificate, in PEM. */
 export interface SignAnswer {
   readonly certificate: string;
   readonly authority: string;
@@ -40,17 +41,17 @@ export interface SignRefusal {
 }
 
 const answerMsMax = 10_000;
-/** Of a request: it may come from anybody. */
+/** Small, because requests are unauthenticated. */
 const requestBytesMax = 64 * 1024;
-/** Of an answer: a topology of many members is long. */
+/** Large enough for the topology of a large cluster. */
 const answerBytesMax = 16 * 1024 * 1024;
 
-/** What a token knows a member by. */
+/** Returns the key fingerprint by which a token identifies its issuer. */
 export function keyMark(publicKey: Uint8Array): string {
   return createHash('sha256').update(publicKey).digest('base64url');
 }
 
-/** Asks the member that made a token. Never throws. */
+/** Requests a certificate from the member that issued the token. Never throws. */
 export async function askByToken(token: JoinToken, request: SignRequest): Promise<SignAnswer | SignRefusal> {
   const [, host = '', port] = /^\[?(.*?)\]?:(\d+)$/.exec(token.signer) ?? [];
   const socket = connect({
@@ -60,7 +61,7 @@ export async function askByToken(token: JoinToken, request: SignRequest): Promis
     rejectUnauthorized: false,
     minVersion: 'TLSv1.3',
   });
-  // The secret must not be told to anybody else.
+  // Check the issuer's key before sending the secret.
   const fault = (): string | undefined => {
     const shown = socket.getPeerX509Certificate()?.publicKey.export({ type: 'spki', format: 'der' });
     return shown !== undefined && keyMark(shown) === token.signerKey
@@ -71,8 +72,9 @@ export async function askByToken(token: JoinToken, request: SignRequest): Promis
 }
 
 /**
- * Sends the request when it is sure who is at the other end. Never throws.
- * @param fault says what speaks against whoever is there
+ * Sends a signing request after verifying the server. Never throws.
+ *
+ * @param verify returns a reason to reject the server, if there is one
  */
 export async function askToSign(
   socket: TLSSocket,
@@ -84,7 +86,7 @@ export async function askToSign(
   return { problem: problem ?? 'its response is malformed' };
 }
 
-/** Asks a member for anything: see `askToSign`. What it answers may be anything, too. */
+/** Sends any request as `askToSign` does. The response is not validated. */
 export async function askMember<T>(
   socket: TLSSocket,
   fault: () => string | undefined,
@@ -107,7 +109,7 @@ export async function askMember<T>(
   }
 }
 
-/** The first line that comes. @throws Error if none does in time, or it is too long */
+/** Reads the first line. @throws Error on a timeout, or if the line is too long */
 export async function lineFrom(
   socket: TLSSocket,
   answerMs: number = answerMsMax,

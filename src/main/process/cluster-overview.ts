@@ -1,8 +1,8 @@
 /**
- * What the page at `/` shows of the whole cluster: the view of `dure status`, and what clients do at each node.
+ * The cluster overview for the status page: the view of `dure status`, and each node's client activity.
  *
- * A browser may ask only the node that the page came from, so that one asks the others, when a page asks it and not
- * otherwise. All pages that look at one time are given one look.
+ * A browser may call only the node that served the page, so that node queries the others, on demand.
+ * Concurrent requests with the same login share one result.
  */
 
 import { CodedError } from '../../base/errors.ts';
@@ -15,27 +15,27 @@ import { type ClusterView, clusterView, type NodeView } from '../cli/status-view
 import type { CallTls } from '../common/call-tls.ts';
 import { httpCall, wholeText } from '../common/http-call.ts';
 
-/** A node: what the view says of it, without its whole answer. */
+/** A node's entry in the view, with a summary in place of its full status. */
 export interface PageNode extends Omit<NodeView, 'answer'> {
-  /** What it says of itself; left out if it did not answer. */
+  /** A summary of its own status; absent if it did not respond. */
   readonly own?: Pick<StatusAnswer, 'uptimeMs' | 'fault' | 'storage' | 'partitions' | 'change'> & {
     readonly state: string;
-    /** Rows that it keeps for others. */
+    /** The number of hints (rows) that it holds for other nodes. */
     readonly hintsKept: number;
     readonly descents: readonly DescentStatus[];
   };
-  /** Left out if it did not tell. */
+  /** Absent if the node did not report it. */
   readonly activity?: ActivityAnswer;
 }
 
-/** What `GET /app/look` answers. */
+/** The response to `GET /app/look`. */
 export interface PageLook extends Omit<ClusterView, 'nodes'> {
-  /** The node that was asked. */
+  /** The node that served the request. */
   readonly node: string;
-  /** Why what clients do is not shown: nobody has logged in, or they have not the rights of an administrator. */
+  /** Why client activity is hidden: the visitor is not logged in, or lacks administrator permissions. */
   readonly locked?: Locked;
   readonly nodes: readonly PageNode[];
-  /** Nodes may be killed and brought back from this page: `dure dev` runs them. */
+  /** True if fault injection is available, which it is under `dure dev`. */
   readonly mayBreak?: boolean;
 }
 
@@ -44,18 +44,21 @@ export type Locked = 'unauthorized' | 'forbidden';
 export interface PageLookOptions {
   /** Host and HTTP port of this node. */
   readonly self: () => string;
-  /** Protects the login that is passed on to the other nodes. */
+  /** Protects the login that is forwarded to the other nodes. */
   readonly tls: CallTls;
 }
 
-/** For each node. A person waits, so there is more patience with a busy one than a script would have. */
+/** Timeout per node. Longer than that of `dure status`, since a person can wait for a busy node. */
 const timeoutMs = 2000;
-/** A look is good for so long, milliseconds. */
+/** How long a result is cached, in milliseconds. */
 const freshMs = 900;
-/** Nodes note who is refused: a page that is left open is not to fill their logs. */
+/**
+ * How long a rejected login is not retried. Nodes log each rejection, and an open page must not flood their
+ * logs.
+ */
 const lockedMs = 60_000;
 
-/** Looks at the cluster. @param authorization the header of the request, which the nodes are shown too */
+/** Fetches the overview. @param authorization the request's header, which is forwarded to the nodes */
 export type Look = (authorization: string | undefined) => Promise<PageLook>;
 
 export function makeLook({ self, tls }: PageLookOptions): Look {
@@ -65,7 +68,7 @@ export function makeLook({ self, tls }: PageLookOptions): Look {
   const lockedFor = (authorization: string | undefined): { locked?: Locked } =>
     refused === undefined || refused.authorization !== authorization ? {} : { locked: refused.locked };
 
-  /** Asks a node with the visitor's login; undefined if it does not answer. */
+  /** Calls a node with the visitor's login. Resolves to undefined on any failure. */
   const askAs = async <T>(
     authorization: string | undefined,
     address: string,
@@ -78,7 +81,7 @@ export function makeLook({ self, tls }: PageLookOptions): Look {
       const text = await wholeText(response);
       const locked = lockedBy.get(response.status);
       if (locked !== undefined) refused = { authorization, at: performance.now(), locked };
-      // A node of an older version has no such page.
+      // Older versions lack this route.
       return response.status === 200 ? (JSON.parse(text) as T) : undefined;
     } catch {
       return undefined;
@@ -137,7 +140,7 @@ function ownWords(answer: StatusAnswer): NonNullable<PageNode['own']> {
     partitions,
     state: members.find(({ id }) => id === node)?.state ?? '',
     hintsKept: hints?.count ?? 0,
-    // A node of an older version does not tell them.
+    // Older versions do not report them.
     descents: repair?.descents ?? [],
     ...(change === undefined ? {} : { change }),
   };

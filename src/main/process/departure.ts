@@ -1,11 +1,11 @@
 /**
- * Follows the topology of a running node, for its process: keeps the addresses of the members beside the data, and
- * tells when the node has no part in the cluster any more.
+ * Watches a running node's topology: saves the members' addresses to the data directory, and detects when the
+ * node is no longer a member.
  *
- * Those who go on without a node that still runs do not talk to it, and so cannot tell it. So a node asks those whom it
- * does not hear over HTTP what has become of the cluster: at once if it hears nobody, else now and then.
+ * Members do not talk to a node that they have removed, so they cannot notify it. A node therefore fetches
+ * the topology over HTTP from members that are silent: promptly if all are, and occasionally otherwise.
  *
- * Of a newcomer it tells whom its join waits for (`join-wait.ts`).
+ * For a joining node, it also logs the members that block the join (`join-wait.ts`).
  */
 
 import type { NodeApi } from '../../node/api/api.ts';
@@ -16,23 +16,28 @@ import { noteMembers } from './identity-file.ts';
 import { JoinWait } from './join-wait.ts';
 import { type Asking, askForNews, httpAddresses } from './joining.ts';
 
-/** Why a node is no member any more. */
+/** Why a node is no longer a member. */
 export interface Departure {
-  /** It was asked to leave, and gave away what it held; or the others go on without it. */
+  /**
+   * `left`: it was decommissioned and has transferred its data. `removed`: the cluster continues without it.
+   */
   readonly kind: 'left' | 'removed';
   readonly epoch: number;
 }
 
 const lookMs = 100;
-/** A node that hears nobody for about so long asks the others over HTTP, and again after as long, milliseconds. */
+/**
+ * A node that hears no peer for about this many milliseconds fetches the topology, and repeats at this
+ * interval.
+ */
 const lonelyMs = 3000;
 /**
- * One that hears some and not others asks those, so many times more rarely: they may go on without it and those it
- * hears (`force`, of members that were not lost).
+ * If only some peers are silent, it fetches this many times less often. The silent ones may have
+ * force-removed this node and the peers that it still hears.
  */
 const sparselyTimes = 5;
 
-/** How a node came to be no member of an epoch; undefined for one that is. */
+/** Returns how a node left the topology, or undefined if it is a member. */
 export function departureOf(topology: Topology, id: string): Departure | undefined {
   if (topology.has(id)) return undefined;
   const { change, epoch } = topology;
@@ -40,18 +45,20 @@ export function departureOf(topology: Topology, id: string): Departure | undefin
   return { kind: left ? 'left' : 'removed', epoch };
 }
 
-/** A node that can be told an epoch by other ways than its pipes. */
+/** A node that can be given a topology obtained outside its peer connections. */
 export type FollowedNode = NodeApi & { learnTopology(topology: Topology): void };
 
 export interface Following {
-  /** Settles when the node has left or was removed. */
+  /** Resolves when the node has left or was removed. */
   readonly departed: Promise<Departure>;
   stop(): void;
 }
 
 /**
- * @param hasDirectory whether the members are noted beside the data
- * @param patienceMs of a node that hears nobody
+ * Starts watching the topology.
+ *
+ * @param hasDirectory whether to write the members file
+ * @param timeoutMs how long an isolated node waits before it fetches the topology
  */
 export function followTopology(
   config: Asking,
@@ -62,7 +69,7 @@ export function followTopology(
 ): Following {
   const { promise, resolve } = Promise.withResolvers<Departure>();
   let seen: Topology | undefined;
-  // It looks round twice in its patience: lonely both times, it asks.
+  // Check twice per `timeoutMs`, and fetch if the node was isolated both times.
   let [lookedAt, wasLonely, looksSince] = [performance.now(), false, 0];
   const joinWait = new JoinWait(config.nodeId, log);
   const look = (): void => {
@@ -88,12 +95,16 @@ export function followTopology(
   return { departed: promise, stop: () => clearInterval(timer) };
 }
 
-/** The other members that are not heard. */
+/** Returns the IDs of the peers that are not live. */
 function silentOf(node: NodeApi): string[] {
   return node.members().flatMap(({ id, live }) => (id === node.id || live ? [] : [id]));
 }
 
-/** @param besides addresses to be asked as well */
+/**
+ * Fetches the topology from the silent members, and adopts it if it is newer.
+ *
+ * @param extraAddresses additional addresses to query
+ */
 async function hearNews(
   config: Asking,
   node: FollowedNode,
@@ -109,12 +120,14 @@ async function hearNews(
   try {
     node.learnTopology(latest);
   } catch (error) {
-    // Another cluster of the same name is at that address.
+    // A different cluster with the same name is at that address.
     log.write('warn', 'topology-rejected', { reason: String(error) });
   }
 }
 
-/** It is advice: a disk that is full is told by others. */
+/**
+ * Writes the members file. It is advisory, so a failure is only logged; a full disk is reported elsewhere.
+ */
 function note(config: NodeConfig, topology: Topology, log: Log): void {
   try {
     noteMembers(config, topology);

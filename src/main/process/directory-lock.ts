@@ -85,8 +85,9 @@ const patienceMs = 3000;
 const pollMs = 50;
 
 /**
- * The same, with patience: a process that was killed may still be finishing a write to the disk.
- * @throws LockedError when it is still held after 3 s.
+ * Like `lockDirectory`, but retries: a killed process may still be finishing a disk write.
+ *
+ * @throws LockedError if the lock is still held after 3 s
  */
 export async function lockDirectoryPatiently(directory: string): Promise<() => void> {
   const deadline = performance.now() + patienceMs;
@@ -100,11 +101,12 @@ export async function lockDirectoryPatiently(directory: string): Promise<() => v
   }
 }
 
-/** The process that has locked a directory, if it is running and in this pid namespace. */
+/** Returns the process that has locked a directory, if it is running and in this pid namespace. */
 export function lockOwner(directory: string): number | undefined {
   const owner = recordedOwner(directory);
   if (owner === undefined || owner.isCertain || !owner.usesKernelLock) return owner?.pid;
-  // Without start times (macOS, Windows) only the kernel lock tells the holder from a process that reuses its id.
+  // Without start times (macOS, Windows), only the kernel lock distinguishes the holder from a process that
+  // reuses its id.
   const release = kernelLock(directory);
   release?.();
   return release === undefined ? owner.pid : undefined;
@@ -117,7 +119,7 @@ interface RecordedOwner {
   readonly usesKernelLock: boolean;
 }
 
-/** The process that the file `lock` names, unless it is known to have ended. */
+/** Returns the process named in the file `lock`, unless it is known to have exited. */
 function recordedOwner(directory: string): RecordedOwner | undefined {
   let text: string;
   try {
@@ -141,8 +143,8 @@ function isAlive(pid: number): boolean {
 }
 
 /**
- * When a process started, as the system counts it; `unknown` where it does not tell, and `ended` for one that nobody has
- * collected yet, as happens in containers.
+ * Returns a process's start time from /proc: `unknown` if that is unavailable, and `ended` for a zombie,
+ * which is common in containers.
  */
 function startOf(pid: number): string {
   try {

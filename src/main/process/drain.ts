@@ -1,32 +1,34 @@
 /**
- * Draining: a node stops being used before it stops, so that nobody is cut off in the middle of something.
+ * Drains a node before it stops, so that no request is interrupted.
  *
- * First health says "not ready", and everybody is served on, new clients too, since load balancers look at health only now
- * and then. Then no client is let in any more, and a command that comes now is refused (`ASK` or `LOADING`: nothing was
- * done, another node will do it), while what was begun is finished. The connections are closed when no command has come for
- * a moment. A command that meets a closed connection instead would leave its client guessing whether it was done.
+ * 1. The readiness check fails, but all clients are still served for a grace period, since load balancers
+ *    poll only periodically.
+ * 2. New connections are refused, and new commands are rejected with `ASK` or `LOADING` (not executed; retry
+ *    on another node). In-flight requests complete.
+ * 3. Connections are closed once no command has arrived for a moment. Closing earlier would leave a client
+ *    unsure whether its command was executed.
  */
 
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
 import type { Log } from '../../ports/log.ts';
 
-/** What is drained. */
+/** The operations that draining needs from a node. */
 export interface Drained {
-  /** Health says why the node is not ready. */
+  /** Makes the readiness check fail with this reason. */
   say(fault: string): void;
-  /** No new clients. */
+  /** Stops accepting connections. */
   shut(): void;
-  /** Requests are refused from now on; those under way go on. */
+  /** Rejects new requests. In-flight requests continue. */
   refuse(): void;
-  /** Requests that are not answered yet. */
+  /** Returns the number of in-flight requests. */
   waiting(): number;
-  /** How many commands clients have sent so far. */
+  /** Returns the number of commands received so far. */
   commands(): number;
 }
 
-/** Clients have heard that they are refused when no command has come for so long, milliseconds. */
+/** Clients are assumed to have seen the rejections after this many milliseconds without a command. */
 const quietMs = 100;
-/** What is under way, and clients that go on sending, are waited for so long, milliseconds. */
+/** Maximum wait for in-flight requests and for clients that keep sending, in milliseconds. */
 const finishMaxMs = 2000;
 const pollMs = 10;
 
@@ -34,7 +36,7 @@ export class Drain {
   readonly #house: Drained;
   readonly #log: Log;
   #under: Promise<number> | undefined;
-  /** Until then everybody is served on. */
+  /** The end of the grace period. */
   #graceUntil: number = Number.POSITIVE_INFINITY;
 
   constructor(house: Drained, log: Log) {
@@ -43,9 +45,10 @@ export class Drain {
   }
 
   /**
-   * Drains, once; asked again it is the same draining, and a shorter grace shortens what is left of it.
-   * @param graceMs everybody is served on for so long, milliseconds
-   * @returns how many requests were not answered in time
+   * Drains the node. Repeated calls share one drain, and can only shorten its grace period.
+   *
+   * @param graceMs how long to keep serving all clients
+   * @returns the number of requests that did not complete in time
    */
   run(graceMs: number): Promise<number> {
     this.#graceUntil = Math.min(this.#graceUntil, performance.now() + graceMs);
@@ -67,7 +70,7 @@ export class Drain {
     let commands = house.commands();
     while (performance.now() - refusedAt < finishMaxMs) {
       await delay(pollMs);
-      // After a standstill timers come first, and then what has arrived meanwhile.
+      // After an event-loop stall, timers fire before pending I/O, so let the I/O run first.
       await nextTurn();
       if (house.commands() !== commands) {
         commands = house.commands();

@@ -1,13 +1,13 @@
-/** What V8's garbage collector is told in a process that is nothing but a node (docs/internals/runtime.md). */
+/** V8 garbage collector flags for a process that runs only a node (docs/internals/runtime.md). */
 
 import { setFlagsFromString } from 'node:v8';
 
-/** Of V8 in Node.js 24. Flags come and go with versions, and one that V8 does not know is an error message. */
+/** The V8 of Node.js 24. Flags vary between versions, and V8 prints an error for an unknown one. */
 const versionKnown = '13.6.';
 
 /**
- * Has the whole heap collected when heap and buffers together have grown by 70 %. Left alone, V8 goes by the buffers that were made, and
- * under writes does it about once a second. For a node that keeps its rows on disk.
+ * Triggers a major collection when the heap and buffers together have grown by 70 %. By default V8 goes by
+ * buffer allocations, and under writes collects about once a second. Used with the disk engine.
  */
 export function collectByGrowth(): void {
   if (!process.versions.v8.startsWith(versionKnown)) return;
@@ -16,8 +16,9 @@ export function collectByGrowth(): void {
 }
 
 /**
- * Has all objects made in the young generation. Left alone, V8 makes them in the old one where those of the same line of code outlived a
- * collection, as all requests do in a burst; and from then on each request keeps its garbage until the whole heap is collected.
+ * Disables pretenuring. By default V8 allocates in the old generation at sites whose objects survived a
+ * collection, as all requests do in a burst. From then on, every request's garbage stays until a major
+ * collection.
  */
 export function allocateYoung(): void {
   if (process.versions.v8.startsWith(versionKnown)) setFlagsFromString('--no-allocation-site-pretenuring');

@@ -1,13 +1,14 @@
 /**
- * What a data directory remembers of whose it is: `identity.json`, written when it is first used, and `members.json`,
- * who was in the cluster when it was used last.
+ * The files that identify a data directory: `identity.json`, written on first use, and `members.json`, which
+ * lists the last known members.
  *
- * Starting a node on the data of another one, or with another ring than its rows were placed by, would lose sight of
- * rows without a word. So a directory is opened only by the node and for the cluster it was made for. Who the members
- * are is said by the configuration only while the cluster is as it was founded; from the first change on the topology
- * in the database counts, and `members.json` is a copy of its addresses, for the day when that cannot be read.
+ * Starting a node on another node's data, or with a different ring, would silently make rows unreachable. A
+ * directory is therefore opened only by the node and cluster that created it.
  *
- * The database keeps a copy of `identity.json`, for the day when that one is damaged or gone.
+ * The configuration defines the members only until the first membership change. After that, the topology in
+ * the database is authoritative, and `members.json` is a copy of its addresses in case the database becomes
+ * unreadable. Conversely, the database holds a copy of `identity.json` in case that file is damaged or
+ * missing.
  */
 
 import { readFileSync } from 'node:fs';
@@ -23,15 +24,18 @@ import { addressWords } from '../common/http-call.ts';
 import type { NodeConfig } from '../config/config.ts';
 
 /**
- * The form of a data directory: that of its rows, its notes and its files. A release that writes what the one before
- * would misread raises it, reads both, and writes the new number when a directory is in the new form as a whole.
- * A directory of a later form is left alone.
+ * The format version of a data directory, covering its rows, metadata records and files. A release that
+ * writes something its predecessor would misread increments it, reads both formats, and stores the new number
+ * once the directory is fully converted. A directory with a later format is not opened.
  *
- * In form 1 rows are in a LevelDB database (`open-storage.ts` converts it).
+ * In format 1, rows are in a LevelDB database (`open-storage.ts` converts it).
  */
 export const DATA_FORMAT = 2;
 
-/** How the disk engine is named in a data directory. Release 0.2.0 knows no other name, and must be able to open it. */
+/**
+ * The disk engine's name in `identity.json`. Release 0.2.0 knows no other, and must be able to open the
+ * directory.
+ */
 const storedDiskEngine = 'classic-level';
 
 export interface IdentityFile {
@@ -41,18 +45,18 @@ export interface IdentityFile {
   readonly engine: string;
   readonly partitions: number;
   readonly replicas: number;
-  /** `id weight zone`, sorted: what placement depends on. */
+  /** `id weight zone` of each member, sorted: the inputs of placement. */
   readonly members: readonly string[];
 }
 
-/** The copy in the database. */
+/** The key of the copy in the database. */
 const copyKey: ByteString = `${META_PREFIX}directory`;
 
 function pathOf({ dataDir }: Pick<NodeConfig, 'dataDir'>): string {
   return join(dataDir, 'identity.json');
 }
 
-/** Undefined if there is none, or it is damaged: empty, cut off, or something else. */
+/** Reads `identity.json`. Returns undefined if it is missing, empty, truncated or otherwise invalid. */
 export function readIdentity(config: Pick<NodeConfig, 'dataDir'>): IdentityFile | undefined {
   return identityIn(textOf(pathOf(config)) ?? '');
 }
@@ -65,7 +69,7 @@ function identityIn(text: string): IdentityFile | undefined {
     return undefined;
   }
   if (typeof file !== 'object' || file?.format === undefined) return undefined;
-  // What a later release writes is its own affair.
+  // The fields of a later format are not validated.
   const isWhole =
     !(file.format <= DATA_FORMAT) ||
     ([file.nodeId, file.clusterName, file.engine].every((word) => typeof word === 'string') &&
@@ -87,15 +91,16 @@ function textFor(value: unknown): string {
   return `${JSON.stringify(value, undefined, 2)}\n`;
 }
 
-/** The form a directory is in; undefined for one that was never used, or whose mark cannot be read. */
+/** Returns a directory's format, or undefined if it is new or its identity is unreadable. */
 export function dataFormat(config: NodeConfig): number | undefined {
   return readIdentity(config)?.format;
 }
 
 /**
- * Checks whose a data directory is.
- * @param found what says so; left out, its file
- * @returns what does not fit, one sentence each; none when it fits, or nothing says whose it is
+ * Checks a data directory's identity against the configuration.
+ *
+ * @param found the identity; by default it is read from the file
+ * @returns one message for each mismatch; none if the identity matches or is unknown
  */
 export function identityFaults(
   config: NodeConfig,
@@ -107,18 +112,18 @@ export function identityFaults(
   compare(faults, 'clusterName', found.clusterName, config.clusterName);
   const engine = found.engine === storedDiskEngine ? 'disk' : found.engine;
   compare(faults, 'storage.engine', engine, config.storage.engine);
-  // Who joins is told by the cluster how many there are.
+  // A joining node takes the partition count from the cluster.
   if (config.join.length === 0) compare(faults, 'partitions', found.partitions, config.partitions);
   return faults;
 }
 
 /**
- * Checks a directory that knows no topology but that of the configuration: its rows were placed by that.
- * @returns what does not fit
+ * Checks that the configuration still yields the ring by which the rows were placed. Applies to a directory
+ * without a stored topology. Returns the mismatches.
  */
 export function foundingFaults(config: NodeConfig): string[] {
   const found = readIdentity(config);
-  // What the memory engine held is gone, and was placed by nothing that lasts.
+  // The memory engine keeps no rows across restarts, so the earlier placement is irrelevant.
   if (found === undefined || config.storage.engine === 'memory') return [];
   const faults: string[] = [];
   compare(faults, 'replicas', found.replicas, config.replicas);
@@ -142,8 +147,9 @@ function placedBy({ members }: NodeConfig): string[] {
 }
 
 /**
- * Marks a directory that has no mark, or a damaged one.
- * @param told the topology of the cluster, if it is not as this configuration founded it
+ * Writes `identity.json` if it is missing or damaged.
+ *
+ * @param topology the cluster's topology, if it is not the bootstrap topology of this configuration
  */
 export function markIdentity(config: NodeConfig, told: Topology | undefined): void {
   if (readIdentity(config) !== undefined) return;
@@ -157,17 +163,17 @@ export function markIdentity(config: NodeConfig, told: Topology | undefined): vo
   });
 }
 
-/** Writes the mark of a directory whose content has the present form. */
+/** Writes `identity.json` for a directory whose content is in the current format. */
 export function writeIdentity(
   config: Pick<NodeConfig, 'dataDir'>,
   identity: Omit<IdentityFile, 'format'>,
 ): void {
-  // Of the memory engine nothing is kept that an earlier release would misread.
+  // The memory engine stores nothing that an earlier release would misread.
   const format = identity.engine === 'memory' ? 1 : DATA_FORMAT;
   writeDurably(pathOf(config), textFor({ ...identity, format }));
 }
 
-/** The copy in the database; undefined if there is none, as in those of earlier releases, or it is damaged. */
+/** Reads the copy in the database. Returns undefined if it is damaged, or missing as in earlier releases. */
 export function copiedIdentity(storage: Storage): IdentityFile | undefined {
   try {
     const body = unsealedBody(storage.get(copyKey) ?? new Uint8Array());
@@ -178,7 +184,7 @@ export function copiedIdentity(storage: Storage): IdentityFile | undefined {
   }
 }
 
-/** Copies the mark into the database, if it says something else. @throws CodedError */
+/** Copies the identity into the database, if the copy differs. @throws CodedError */
 export async function copyIdentity(config: NodeConfig, storage: Storage): Promise<void> {
   const text = textFor(readIdentity(config));
   if (!storage.durable || text === textFor(copiedIdentity(storage))) return;
@@ -188,16 +194,16 @@ export async function copyIdentity(config: NodeConfig, storage: Storage): Promis
   });
 }
 
-/** Who was in the cluster: advice, the database counts. */
+/** The last known members. Advisory: the database is authoritative. */
 export interface MembersFile {
   readonly format: 1;
   readonly epoch: number;
-  /** How many replicas a row has. */
+  /** The number of replicas of each row. */
   readonly replicas: number;
   readonly members: readonly { readonly id: string; readonly http: string }[];
 }
 
-/** Notes who is in the cluster, for `notedMembers`. */
+/** Writes `members.json`, if it has changed. */
 export function noteMembers({ dataDir }: NodeConfig, { epoch, read, members }: Topology): void {
   const file: MembersFile = {
     format: 1,
@@ -213,7 +219,7 @@ export function noteMembers({ dataDir }: NodeConfig, { epoch, read, members }: T
   if (text !== textOf(path)) writeDurably(path, text);
 }
 
-/** What was noted; undefined if nothing was, or it cannot be read. */
+/** Reads `members.json`. Returns undefined if it is missing or invalid. */
 export function notedMembers({ dataDir }: Pick<NodeConfig, 'dataDir'>): MembersFile | undefined {
   try {
     const file = JSON.parse(textOf(join(dataDir, 'members.json')) ?? 'null') as MembersFile | null;

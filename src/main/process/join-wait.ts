@@ -1,7 +1,6 @@
 /**
- * Tells whoever started a newcomer that its join waits for a member that is down: nothing else of its log would.
- *
- * The members knew it when `member-down` told them; the newcomer came later.
+ * Logs a warning on a joining node whose join is blocked by a member that is down. The existing members have
+ * logged `member-down`, but the joining node started later, so its log would otherwise show nothing.
  */
 
 import type { MemberView, NodeApi } from '../../node/api/api.ts';
@@ -9,15 +8,15 @@ import type { Log } from '../../ports/log.ts';
 import { memberState } from '../../topology/member-state.ts';
 import type { Topology } from '../../topology/topology.ts';
 
-/** News takes a moment to get round: who is waited for for less long is not spoken of, milliseconds. */
+/** Acknowledgements take a moment to propagate, so shorter waits are not logged. In milliseconds. */
 const patienceMs = 5000;
-/** It is said again after so long, milliseconds. */
+/** Interval between repeated warnings, in milliseconds. */
 const againMs = 60_000;
 
 export class JoinWait {
   readonly #id: string;
   readonly #log: Log;
-  /** Since when somebody is waited for; undefined while nobody is. */
+  /** When the join became blocked; undefined while it is not. */
   #since: number | undefined;
   #toldAt = Number.NEGATIVE_INFINITY;
 
@@ -26,10 +25,10 @@ export class JoinWait {
     this.#log = log;
   }
 
-  /** Call several times a second. @param now monotonic milliseconds */
+  /** Must be called several times a second. @param now monotonic time in milliseconds */
   look(node: Pick<NodeApi, 'topology' | 'members'>, now: number): void {
     const { topology } = node;
-    // Most of its life a node is no newcomer.
+    // Skip the member scan in the common case, when the node is not joining.
     const isNewcomer = topology.phase !== 'steady' && memberState(topology, this.#id) === 'joining';
     const waitsFor = isNewcomer ? awaitedOf(topology, node.members()) : [];
     if (waitsFor.length === 0) {
@@ -48,7 +47,7 @@ export class JoinWait {
   }
 }
 
-/** Members that are not reached, and did not say that they did what the epoch in force asks of them. */
+/** Returns the members that are unreachable and have not completed their part of the current epoch. */
 function awaitedOf({ epoch }: Topology, members: readonly MemberView[]): string[] {
   return members.filter(({ live, settledEpoch }) => !live && settledEpoch < epoch).map(({ id }) => id);
 }

@@ -1,11 +1,12 @@
 /**
- * What a node asks the others, over HTTP, before it starts: to be taken in, or what it missed while it was away.
+ * The HTTP calls that a node makes before it starts: to join a cluster, or to fetch a topology that changed
+ * while it was down.
  *
- * Any member will do: it answers with the topology that has the newcomer in it, and with that the newcomer starts. A node
- * that was away only asks whether there is a newer topology, and if nobody is up, it goes by its own.
+ * Any member can accept a join, and the joining node starts with the resulting topology. A returning node
+ * only asks for a newer topology, and uses its own if no member is up.
  *
- * Whom it asks: the addresses of `join`, those that the topology on its disk names, and whoever these name. So a
- * node that was named in a configuration and is gone for good does no harm.
+ * The node contacts the addresses in `join`, those in its stored topology, and any members that these list. A
+ * stale address in the configuration is therefore harmless.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -21,40 +22,50 @@ import { addressWords, httpCall, problemWords, wholeText } from '../common/http-
 import { StartError } from '../common/start-error.ts';
 import type { NodeConfig } from '../config/config.ts';
 
-/** A question waits so long, milliseconds. */
+/** Timeout of a topology request, in milliseconds. */
 const askMs = 1500;
-/** A change of the topology takes a few rounds between the members, milliseconds. */
+/**
+ * Timeout of a join request, in milliseconds: a topology change takes several round trips between members.
+ */
 const changeMs = 20_000;
-/** Between two rounds of asking to be taken in; each wait is longer than the one before, milliseconds. */
+/** Bounds of the exponential backoff between join attempts, in milliseconds. */
 const pauseMsLeast = 250;
 const pauseMsMost = 5000;
-/** Nobody answers for so long: given up, milliseconds. A supervisor starts the node again. */
+/**
+ * Give up if no member has responded for this many milliseconds. A process supervisor can restart the node.
+ */
 const nobodyMsMax = 120_000;
-/** They answer, and cannot take it in yet: another change is under way. Given up after so long, milliseconds. */
+/**
+ * Give up after this many milliseconds if members respond but cannot accept the join, because another change
+ * is in progress.
+ */
 const busyMsMax = 12 * 3_600_000;
-/** The same words are logged no more often, milliseconds. */
+/** Minimum interval between identical log messages, in milliseconds. */
 const tellEveryMs = 10_000;
 const addressesMax = 1024;
 
-/** For tests: how long things take, milliseconds. */
+/** Timing overrides for tests, in milliseconds. */
 export interface JoinTimes {
   readonly nobodyMsMax?: number;
   readonly pauseMsMost?: number;
 }
 
-/** How a node speaks with others: by TLS only, by TLS or in plain text; undefined: in plain text. */
+/**
+ * The peer connections that a node supports: TLS only, TLS and plain text, or (undefined) plain text only.
+ */
 export type PeerSpeech = 'tls' | 'both' | undefined;
 
 /**
- * Has a member that proves who it is tell who the members are.
- * @param told by somebody over HTTP, at this address
- * @throws Error if there is none
+ * Fetches the topology from an authenticated member.
+ *
+ * @param unverified the topology received over HTTP from `address`
+ * @throws Error if no member can be authenticated
  */
 export type Confirm = (told: Topology, address: string, waitMs: number) => Promise<Topology>;
 
-/** A configuration, with which others are asked. */
+/** A configuration, with the hooks needed to call other members. */
 export interface Asking extends NodeConfig {
-  /** Undefined: whoever answers is believed. */
+  /** If undefined, any response is trusted. */
   readonly confirm?: Confirm | undefined;
   /** See `CallTls`. */
   readonly dialPeer?: CallTls['dialPeer'];
@@ -66,19 +77,19 @@ export interface JoinOptions extends JoinTimes {
   readonly speaks?: PeerSpeech;
 }
 
-/** What the others told. */
+/** The result of querying members for their topology. */
 export interface News {
-  /** The latest epoch that anybody told, later than the one known here; undefined if nobody knows one. */
+  /** The latest topology reported, if it is newer than the known epoch. */
   readonly latest: Topology | undefined;
-  /** At how many addresses a member of the cluster answered. */
+  /** The number of addresses at which a member of the cluster responded. */
   readonly answers: number;
-  /** At how many it is not known whether there is one: no answer in time. */
+  /** The number of addresses with an inconclusive result, such as a timeout. */
   readonly silent: number;
 }
 
 /**
- * Asks for a later epoch than the one that is known here. Takes at most `waitMs`, and nothing where nobody is named.
- * @param known epoch that is known here
+ * Queries the addresses concurrently for a topology newer than epoch `known`. Each request takes at most
+ * `waitMs`. Returns at once if there are no addresses.
  */
 export async function askForNews(
   config: Asking,
@@ -102,10 +113,13 @@ export async function askForNews(
 }
 
 /**
- * Asks again and again for an epoch that is at least `least`: this node knew it, and lost it with its disk.
- * @param canFound nothing lasts in this cluster: where nobody is there any more, it is founded anew
- * @returns undefined if it is to be founded anew
- * @throws StartError when nobody tells one for two minutes
+ * Retries until a member supplies a topology of at least `epochMin`, which this node knew before it lost its
+ * disk.
+ *
+ * @param canBootstrap true if the cluster persists nothing, so it may be bootstrapped again when no member is
+ *   left
+ * @returns undefined if the cluster is to be bootstrapped again
+ * @throws StartError if no member supplies one within two minutes
  */
 export async function askForLost(
   config: Asking,
@@ -139,9 +153,10 @@ function lostWords({ nodeId, dataDir }: NodeConfig, addresses: readonly string[]
 }
 
 /**
- * Asks to be taken in until somebody does. Asking twice does no harm.
+ * Requests to join until a member accepts. The request is idempotent.
+ *
  * @returns a topology in which this node is a member
- * @throws StartError when it is refused for good, or nobody answered for two minutes
+ * @throws StartError if the join is rejected permanently, or no member responds for two minutes
  */
 export async function joinCluster(config: Asking, log: Log, times: JoinOptions = {}): Promise<Topology> {
   const addresses = new Set(others(config, config.join));
@@ -153,7 +168,7 @@ export async function joinCluster(config: Asking, log: Log, times: JoinOptions =
   for (;;) {
     const problems: string[] = [];
     let stranger: Stranger | undefined;
-    // Those that are found on the way are asked in the same round.
+    // Addresses that are added during the loop are tried in the same pass.
     for (const address of addresses) {
       try {
         const topology = await askToJoin(config, address, times.speaks);
@@ -178,12 +193,12 @@ export async function joinCluster(config: Asking, log: Log, times: JoinOptions =
       throw new StartError(EXIT.failed, refusedWords(config, problems, stranger));
     }
     const words = problems.join('; ');
-    // How long ago something began is no news.
+    // Ignore elapsed times when comparing messages.
     const news = words.replaceAll(/begun \S+ ago/g, '');
     if (news !== lastWords || now > tellAt) {
       const action = stranger === undefined ? {} : { action: strangerAdvice(config, stranger) };
       const elapsedMs = Math.round(now - beganAt);
-      // Others come up, or are done, by themselves; a name does not mend itself.
+      // Members that are down or busy recover by themselves, but a wrong cluster name needs an operator.
       log.write(stranger === undefined ? 'info' : 'warn', 'joining', {
         problems: words,
         elapsedMs,
@@ -197,7 +212,7 @@ export async function joinCluster(config: Asking, log: Log, times: JoinOptions =
   }
 }
 
-/** Who answered is of another cluster. */
+/** The responding node belongs to another cluster. */
 class Stranger extends Error {
   readonly cluster: string;
 
@@ -207,9 +222,9 @@ class Stranger extends Error {
   }
 }
 
-/** It was not taken in this time, by somebody who answers. */
+/** A member responded but did not accept the join; it may be retried. */
 class Refusal extends Error {
-  /** HTTP addresses of all members, as far as it told them. */
+  /** HTTP addresses of the members that it listed. */
   readonly members: readonly string[];
 
   constructor(message: string, members: readonly string[] = []) {
@@ -218,7 +233,11 @@ class Refusal extends Error {
   }
 }
 
-/** @throws Refusal to ask again; StartError when that would be of no use; the system's error */
+/**
+ * Makes one join attempt.
+ *
+ * @throws JoinDeferredError if it should be retried; StartError if that is pointless; or a system error
+ */
 async function askToJoin(config: Asking, address: string, speaks: PeerSpeech): Promise<Topology> {
   const { id, host, respPort, peerPort, httpPort, zone, weight } = config.self;
   const before = await topologyOf(config, address);
@@ -234,7 +253,7 @@ async function askToJoin(config: Asking, address: string, speaks: PeerSpeech): P
     if (answer.status !== 200) {
       const problem = problemIn(text);
       const words = problem?.detail ?? `it answered HTTP ${answer.status}`;
-      // Nothing that asking again could change: a wrong password, an id or an address that is taken.
+      // A retry cannot fix a wrong password, or an ID or address that is in use.
       if (answer.status === 401 || problem?.code === 'invalid') {
         const reason = answer.status === 401 ? passwordWords(config) : words;
         throw new StartError(EXIT.failed, `${address} rejects the join of node ${id}: ${reason}`);
@@ -273,7 +292,7 @@ function passwordWords({ password }: NodeConfig): string {
     : 'the cluster has a different password from this node (password, or DURE_PASSWORD)';
 }
 
-/** What a member knows. @throws Error with words; that of the system; CodedError for what cannot be read */
+/** Fetches a member's topology. @throws Error; CodedError if the topology cannot be decoded */
 async function topologyOf(config: Asking, address: string, timeoutMs: number = askMs): Promise<Topology> {
   // The route needs no login, so the password is not sent.
   const response = await httpCall(address, '/v1/topology?encoded=true', { timeoutMs });
@@ -289,12 +308,12 @@ async function topologyOf(config: Asking, address: string, timeoutMs: number = a
   return config.confirm === undefined ? told : await config.confirm(told, address, timeoutMs);
 }
 
-/** HTTP addresses of members. */
+/** Returns the HTTP addresses of the members that have an HTTP port. */
 export function httpAddresses({ members }: Pick<Topology, 'members'>): string[] {
   return members.flatMap(({ host, httpPort }) => (httpPort > 0 ? [addressWords(host, httpPort)] : []));
 }
 
-/** Without this node, each once. */
+/** Removes duplicates and this node's own address. */
 function others({ self }: NodeConfig, addresses: readonly string[]): string[] {
   const own = addressWords(self.host, self.httpPort);
   return [...new Set(addresses)].filter((address) => address !== own).slice(0, addressesMax);
@@ -319,8 +338,9 @@ function refusedWords(
 }
 
 /**
- * The others dial a member where the topology says.
- * @throws StartError when that is not where this node listens
+ * Checks that this node listens at its address in the topology, which is where its peers connect.
+ *
+ * @throws StartError if it does not
  */
 export function checkAddress({ self, nodeId, dataDir }: NodeConfig, topology: Topology): void {
   const known = topology.member(nodeId)!;
@@ -341,7 +361,10 @@ export function checkAddress({ self, nodeId, dataDir }: NodeConfig, topology: To
   );
 }
 
-/** Where a configuration and the topology say different things that do no harm: the topology counts. */
+/**
+ * Returns warnings for harmless differences between the configuration and the topology, which takes
+ * precedence.
+ */
 export function topologyWarnings({ self, members, join }: NodeConfig, topology: Topology): string[] {
   const warnings: string[] = [];
   const known = topology.member(self.id)!;
@@ -368,7 +391,7 @@ export function topologyWarnings({ self, members, join }: NodeConfig, topology: 
   return warnings;
 }
 
-/** Says that the node has no part in its cluster any more. */
+/** Returns the error for a node that is no longer a member of its cluster. */
 export function notMember({ nodeId, clusterName, dataDir }: NodeConfig, topology: Topology): StartError {
   return new StartError(
     EXIT.notMember,

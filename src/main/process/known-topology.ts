@@ -1,15 +1,16 @@
 /**
- * Which epoch of the topology a node starts with: what its disk remembers, what the others tell, or, for a cluster
- * that is as it was founded, what the configuration says.
+ * Determines the topology with which a node starts: the stored one, one from another member, or the bootstrap
+ * topology of its configuration.
  *
- * | On the disk | `join` | It starts with |
+ * | Stored topology | `join` | The node starts with |
  * |---|---|---|
- * | an epoch | | that one, or a later one that another member tells |
- * | nothing | set | the one in which the cluster takes it in |
- * | nothing | not set | the founding one of its configuration, or a later one that another member tells |
+ * | present | any | the stored one, or a later one from another member |
+ * | none | set | the topology in which the cluster accepts it |
+ * | none | not set | the bootstrap topology, or a later one from another member |
  *
- * A node that lost its disk after the cluster had changed (`members.json` tells) does not go back to the founding
- * epoch by itself: whoever founded a cluster alone would serve alone again, beside the one that is there.
+ * A node that lost its database after a membership change (as `members.json` shows) does not fall back to the
+ * bootstrap topology. Otherwise a node that had bootstrapped alone would serve as a second cluster beside the
+ * real one.
  */
 
 import { existsSync } from 'node:fs';
@@ -55,7 +56,7 @@ export interface KnownParts {
   readonly config: Asking;
   readonly storage: Storage;
   readonly log: Log;
-  /** The node has a directory of its own. */
+  /** True if the node has a data directory. */
   readonly hasDirectory: boolean;
   /** See `PeerSpeech`. */
   readonly speaks?: PeerSpeech;
@@ -64,8 +65,9 @@ export interface KnownParts {
 }
 
 /**
- * @returns the epoch to start with; undefined for the founding one of the configuration
- * @throws StartError for a node that is no member any more, or is known at another address; or that nobody takes in
+ * Returns the topology to start with, or undefined for the bootstrap topology of the configuration.
+ *
+ * @throws StartError if the node is no longer a member, is registered at another address, or cannot join
  */
 export async function findTopology({
   config,
@@ -84,7 +86,7 @@ export async function findTopology({
     if (hasDirectory) markIdentity(config, known);
   } else {
     const noted = hasDirectory ? notedMembers(config) : undefined;
-    // A database that was set aside took the topology with it: then its rows are gone from here as well.
+    // Skip the check if the topology was lost with a quarantined database: the rows are gone too.
     if (stored === undefined && hasDirectory && (noted?.epoch ?? 0) <= 1) checkFounding(config);
     if (hasDirectory) markIdentity(config, stored);
     const founders = config.members.map(({ host, httpPort }) => addressWords(host, httpPort));
@@ -94,7 +96,8 @@ export async function findTopology({
       ...(noted?.members.map(({ http }) => http) ?? []),
     ];
     const dialled = addresses.filter(isDialled);
-    // Members without HTTP tell through their pipes; a founder who was alone has none.
+    // Members without an HTTP port send the topology over peer connections, but a sole bootstrap node knows
+    // no peers.
     const canAsk = dialled.length > 0 || config.members.length === 1;
     if (stored === undefined && (noted?.epoch ?? 0) > 1 && canAsk) {
       const isFleeting = config.storage.engine === 'memory';
@@ -110,24 +113,25 @@ export async function findTopology({
   return known;
 }
 
-/** Not that of a member without a port for HTTP. */
+/** Returns false for the address of a member that has no HTTP port. */
 function isDialled(address: string): boolean {
   return address !== '' && !address.endsWith(':0');
 }
 
-/** A disk that is full is told by others, and the copy can be made at the next start. */
+/** Only logs the failure: a full disk is reported elsewhere, and the copy is retried at the next start. */
 function notCopied(error: unknown, log: Log): void {
   log.write('warn', 'identity-not-copied', { reason: String(error) });
 }
 
 /**
- * Checks a directory before its database is opened.
- * @throws StartError for one of another node or another cluster, or of a later release
+ * Checks a directory's identity before its database is opened.
+ *
+ * @throws StartError if it belongs to another node or cluster, or was written by a later release
  */
 export function checkIdentity(config: NodeConfig): void {
   const found = readIdentity(config);
   if (found === undefined) {
-    // The database will say whose it is; the memory engine would not look at it.
+    // The database holds a copy of the identity, but the memory engine would not open it.
     const hasDatabase = existsSync(storeDirectory(config.dataDir)) || hasLevelDb(config.dataDir);
     if (config.storage.engine !== 'memory' || !hasDatabase) return;
     throw anotherRing(config, ['there is a database, and storage.engine is now "memory"']);
@@ -138,16 +142,17 @@ export function checkIdentity(config: NodeConfig): void {
 }
 
 /**
- * A database that was in use, and no word beside it of whose it is: `identity.json` is damaged or gone. Its copy in the
- * database says so, or, for data of an earlier release, this configuration, if nothing in the database speaks against it.
- * @throws StartError when it is the database of another node or cluster
+ * Restores a damaged or missing `identity.json` beside a used database. It comes from the copy in the
+ * database or, for an earlier release's data, from the configuration, unless the database contradicts it.
+ *
+ * @throws StartError if the database belongs to another node or cluster
  */
 function restoreIdentity(config: NodeConfig, storage: Storage, stored: Topology | undefined, log: Log): void {
   if (readIdentity(config) !== undefined || storage.get(identityKey) === undefined) return;
   const copy = copiedIdentity(storage);
   if (copy !== undefined && !(copy.format <= DATA_FORMAT)) throw laterFormat(config, copy.format);
   const faults = identityFaults(config, copy);
-  // A node keeps a note of each other member, and none of itself (`src/node/shared/peer-records.ts`).
+  // A node stores a record for every peer but none for itself (`src/node/shared/peer-records.ts`).
   if (storage.get(`${META_PREFIX}peer${config.nodeId}`) !== undefined) {
     faults.push(`nodeId is now "${config.nodeId}", which this data records as a different member`);
   }
@@ -190,7 +195,7 @@ function anotherRing({ dataDir }: NodeConfig, faults: readonly string[]): StartE
   );
 }
 
-/** N, as far as it can be told before the database is open: how many replicas a row has. */
+/** Returns the number of replicas per row, as far as it is known before the database is open. */
 export function replicasBefore(config: NodeConfig, hasDirectory: boolean): number {
   const { replicas, members, join } = config;
   const noted = hasDirectory ? notedMembers(config)?.replicas : undefined;

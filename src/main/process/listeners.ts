@@ -1,8 +1,8 @@
 /**
- * The doors of a node: the RESP port and the HTTP port, as the configuration asks for them.
+ * Creates a node's RESP and HTTP listeners from its configuration.
  *
- * They are a module of their own, loaded when there is a door to open: an application that embeds a node without
- * doors does not pay for Fastify and the command table.
+ * This module is imported only if a listener is configured, so an application that embeds a node without
+ * listeners does not load Fastify or the command table.
  */
 
 import type { NodeDriver } from '../../adapters/driver.ts';
@@ -33,18 +33,18 @@ import { VERSION } from '../version.ts';
 import { makeLook } from './cluster-overview.ts';
 import type { PortReservation } from './port-reservation.ts';
 
-/** What the doors stand before. */
+/** The node and services that the listeners use. */
 export interface House {
   readonly node: Node;
   readonly driver: NodeDriver;
   readonly log: Log;
   readonly random: Random;
   readonly scripts: ScriptsContext;
-  /** Why the node cannot serve now, in words; undefined when it can. */
+  /** Returns why the node cannot serve now, or undefined if it can. */
   readonly fault: () => string | undefined;
-  /** Undefined: nodes speak plain text with each other. */
+  /** Undefined if peer connections use plain text. */
   readonly peers: PeerCertificateView | undefined;
-  /** Carries HTTP calls between nodes; undefined if nodes speak plain text with each other. */
+  /** Carries HTTP calls between nodes; undefined if peer connections use plain text. */
   readonly security: { readonly tls: PeerTls; readonly dialPeer: CallTls['dialPeer'] } | undefined;
   readonly reservation: PortReservation;
   /** See `NodeProcess.drain`. */
@@ -53,15 +53,15 @@ export interface House {
   readonly treat?: Treat | undefined;
 }
 
-/** The doors of a node, closed at first. */
+/** A node's listeners, initially closed. */
 export interface Doors {
-  /** Opens those that have a port. @throws StartError for a port that cannot be used */
+  /** Opens the listeners that have a port. @throws StartError if a port cannot be bound */
   open(): Promise<void>;
-  /** No new Redis clients. */
+  /** Stops accepting Redis connections. */
   shut(): void;
-  /** Those inside are sent to other nodes. */
+  /** Redirects connected clients to other nodes. */
   refuse(): void;
-  /** How many commands Redis clients have sent so far. */
+  /** Returns the number of commands received from Redis clients so far. */
   commands(): number;
 }
 
@@ -82,8 +82,8 @@ export async function prepareDoors(
 }
 
 /**
- * Makes the doors. That keeps the process busy for a good part of a second where the machine has much else to do, and
- * opening them does not. What closes them is laid on `undo`, step by step.
+ * Creates the listeners without opening them. On a loaded machine this blocks for much of a second, whereas
+ * opening them is fast. Their cleanup steps are pushed onto `cleanup`.
  */
 async function makeDoors(
   config: NodeConfig,
@@ -146,7 +146,7 @@ async function makeDoors(
 
 type TlsMaker = (serve: AcceptClient) => AcceptClient;
 
-/** @throws StartError for files that cannot be used */
+/** @throws StartError if the files are unusable */
 async function openCertificates({ tls }: NodeConfig, log: Log): Promise<Certificates | undefined> {
   if (tls === undefined) return undefined;
   try {
@@ -156,7 +156,7 @@ async function openCertificates({ tls }: NodeConfig, log: Log): Promise<Certific
   }
 }
 
-/** The RESP door, closed still: HTTP shows its figures, whether it is opened or not. */
+/** Creates the RESP server without opening it. HTTP reports its statistics even if it is never opened. */
 function makeRespDoor(
   config: NodeConfig,
   { node, driver, log, random, scripts }: House,

@@ -1,10 +1,10 @@
 /**
- * The composition root of one node: from a configuration to a running member of a cluster, and back.
+ * The composition root of a node: assembles a running cluster member from a configuration, and shuts it down.
  *
- * Built from the ground up: directory and lock, storage, ring, the node with its driver, the connections to its peers, and
- * last the ports for clients, so that nobody can come in before there is somebody to serve them. Stopping goes the other
- * way. Whatever can fail without the topology is done before the node asks to join: a member that cannot start blocks all
- * membership changes.
+ * Startup order: directory and lock, storage, topology, the node and its driver, peer connections, and last
+ * the client listeners, so that no client connects before it can be served. Shutdown runs in reverse.
+ * Everything that can fail without the topology is done before the node requests to join, because a member
+ * that cannot start blocks all membership changes.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -53,58 +53,58 @@ import { PortReservation } from './port-reservation.ts';
 
 const linkedPollMs = 20;
 /**
- * After the goodbye what peers have sent already is still answered: for so long at least, and until all have heard it, but not
- * longer than a second, milliseconds.
+ * After announcing its shutdown, the node still answers its peers until all have acknowledged. These are the
+ * minimum and maximum of that time, in milliseconds.
  */
 const lingerMs = 80;
 const lingerMaxMs = 1000;
-/** Between ticks of a node with nothing to do, milliseconds; heartbeats are to leave in time. */
+/** Maximum tick interval of an idle node, in milliseconds, so that heartbeats are sent on time. */
 const quietTickMaxMs = 40;
 const quietTicksPerBeat = 5;
 
-/** A start on a damaged database is tried so often: to find out, to set it aside, and on the empty one. */
+/** A damaged database may take three attempts: to detect the damage, to quarantine it, and to start empty. */
 const attemptsMax = 3;
 
 export interface NodeProcessOptions {
   readonly log: Log;
-  /** Go on although storage lost commits it had promised to keep. */
+  /** Start even though storage has lost acknowledged writes. */
   readonly acceptStorageLoss: boolean;
-  /** In the process of an application: with the memory engine no directory is touched. False if left out. */
+  /** True if the node runs inside an application. With the memory engine it then uses no directory. */
   readonly isEmbedded?: boolean;
-  /** Kills and revives nodes, for the page; left out, nobody can. */
+  /** Fault injection for the status page; disabled if absent. */
   readonly treat?: Treat;
-  /** Is given what cuts off and slows down the links of this node; left out, nobody can. */
+  /** Receives the function that isolates or slows this node's links. Link faults are disabled if absent. */
   readonly onLinks?: ((set: (fault: LinkFault) => void) => void) | undefined;
-  /** For tests: what to keep rows in, instead of the engine that the configuration names. */
+  /** For tests: opens a storage to use instead of the configured engine. */
   readonly openStorage?: (onFail: (failure: string) => void) => Promise<Storage>;
 }
 
 export interface NodeProcess {
-  /** The node itself, for who lives in its process. */
+  /** The node's API, for code in the same process. */
   readonly node: NodeApi;
-  /** What whoever makes commands of the node itself needs for them. */
+  /** The script context, for code that executes commands on the node directly. */
   readonly scripts: ScriptsContext;
-  /** Waits until every member can be reached, at most so long. @returns whether they can. */
+  /** Waits up to `timeoutMs` for all members to be reachable. Returns true if they are. */
   linked(timeoutMs: number): Promise<boolean>;
-  /** Settles, with the reason, when storage fails: the node serves nothing any more. */
+  /** Resolves with the reason when storage fails. The node serves nothing after that. */
   readonly failed: Promise<string>;
-  /** Settles when the node is no member of its cluster any more: it is to be stopped. */
+  /** Resolves when the node is no longer a member of its cluster, and should be stopped. */
   readonly departed: Promise<Departure>;
   /**
-   * Not ready any more, as health tells, and everybody is served on for `graceMs` milliseconds; then nobody new is
-   * let in, new requests are refused, and those under way are answered. Once: asked again it is the same draining,
-   * which a shorter grace shortens.
-   * @returns how many requests were not answered within two seconds
+   * Fails the readiness check but keeps serving for `graceMs`, then refuses connections, rejects new requests
+   * and completes those in flight. Repeated calls share one drain, and can only shorten its grace period.
+   *
+   * @returns the number of requests that did not complete within two seconds
    */
   drain(graceMs: number): Promise<number>;
-  /** Drains, tells the peers, makes everything durable and ends. */
+  /** Drains, notifies the peers, makes all writes durable, and stops. */
   stop(): Promise<void>;
 }
 
-/** What takes a node apart again, step by step, the last first. */
+/** Shutdown steps, run in reverse order. */
 type Undo = (() => unknown)[];
 
-/** Starts a node. @throws StartError. What was begun is undone first. */
+/** Starts a node. @throws StartError, after releasing everything that was acquired */
 export async function startNode(config: NodeConfig, options: NodeProcessOptions): Promise<NodeProcess> {
   for (let attempt = 1; ; attempt++) {
     const undo: Undo = [];
@@ -113,8 +113,8 @@ export async function startNode(config: NodeConfig, options: NodeProcessOptions)
     } catch (error) {
       for (const step of undo.reverse()) await Promise.resolve(step()).catch(() => {});
       if (error instanceof StartError || !(error instanceof CodedError)) throw asStartError(error, config);
-      // A database that does not open, or whose own notes cannot be read; or one that failed meanwhile and
-      // says at the next opening what is the matter.
+      // The database does not open or its metadata is unreadable; or it failed during startup, and the next
+      // open will report why.
       const isDamaged = error.code === 'corrupt';
       const replicas = replicasBefore(config, hasOwnDirectory(config, options));
       const mayRetry = replicas > 1 && attempt < attemptsMax;
@@ -159,7 +159,8 @@ async function assemble(config: NodeConfig, options: NodeProcessOptions, undo: U
     hasDirectory,
     speaks: security?.speaks,
   });
-  // Before anything is acknowledged: a process that was killed may have left names that are not durable.
+  // A killed process may have left directory entries that are not durable, so fsync before any write is
+  // acknowledged.
   if (hasDirectory) syncPath(config.dataDir);
   const driver = makeDriver(config, clock);
   const tcp = makeTransport(config, topology, security?.tls, { clock, random, log });
@@ -231,7 +232,7 @@ async function assemble(config: NodeConfig, options: NodeProcessOptions, undo: U
     linked: (timeoutMs) => linkedWithin(timeoutMs, node),
     drain,
     async stop() {
-      // Without its storage nothing that is under way comes to an end.
+      // In-flight requests cannot complete after a storage failure.
       if (!hasFailed) await drain(config.limits.drainGraceMs);
       fault = 'the node is stopping';
       await takeApart(undo);
@@ -244,7 +245,8 @@ function askingOf(
   security: PeerCertificate | undefined,
   reservation: PortReservation,
 ): Asking {
-  // Not earlier: where a cache is founded again, a closed port tells that nobody is left (`askForLost`).
+  // Reserve the ports only now: when a cache cluster restarts, closed ports show that no member is left
+  // (`askForLost`).
   const beforeJoin = async (): Promise<void> => {
     security?.checkName();
     await reservation.reserve();
@@ -258,8 +260,8 @@ function makeDriver({ limits }: NodeConfig, clock: SystemClock): NodeDriver {
 }
 
 /**
- * Prepares the doors of a node that has any. They are made before the peers may talk to the node, since they take one
- * that is too busy to answer for dead, and do not know then what became of the requests they had sent it.
+ * Prepares the listeners, if any are configured. They are created before peers can connect, because that
+ * blocks the event loop. Peers would consider the node dead, and the outcome of their requests unknown.
  */
 async function prepareDoorsOf(config: NodeConfig, log: Log, undo: Undo): Promise<MakeDoors | undefined> {
   const { respPort, httpPort } = config.self;
@@ -268,7 +270,9 @@ async function prepareDoorsOf(config: NodeConfig, log: Log, undo: Undo): Promise
   return prepareDoors(config, log, undo);
 }
 
-/** The node's start is done when the other members were heard, so the pipes to them are opened meanwhile. */
+/**
+ * Starts the node and its transport concurrently, since startup completes only after peers have been heard.
+ */
 async function startAmongPeers(
   node: Node,
   tcp: TcpTransport | undefined,
@@ -287,11 +291,11 @@ async function startAmongPeers(
   await started.catch((error: unknown) => {
     throw node.topology.has(config.nodeId) ? error : notMember(config, node.topology);
   });
-  // Rights that were taken away meanwhile must not be had here.
+  // Fetch the cluster metadata before serving, so that permissions revoked meanwhile are not honoured.
   await completed((done) => node.learn(done));
 }
 
-/** Waits until every member can be reached, at most so long. @returns whether they can. */
+/** Waits up to `timeoutMs` for all members to be reachable. Returns true if they are. */
 async function linkedWithin(timeoutMs: number, node: Node): Promise<boolean> {
   const isLinked = (): boolean => node.members().every(({ live }) => live);
   const deadline = node.monotonic() + timeoutMs;
@@ -299,9 +303,9 @@ async function linkedWithin(timeoutMs: number, node: Node): Promise<boolean> {
   return isLinked();
 }
 
-/** Takes down what was set up, the last first. @throws the first error of a step. */
+/** Runs the shutdown steps in reverse order. @throws the first error of any step */
 async function takeApart(undo: Undo): Promise<void> {
-  // Whatever one step says, the others are done: a storage that failed must not keep the lock.
+  // Run every step despite errors: a failed storage must not keep the directory locked.
   let failure: unknown;
   for (const step of undo.reverse()) {
     try {
@@ -313,7 +317,7 @@ async function takeApart(undo: Undo): Promise<void> {
   if (failure !== undefined) throw failure;
 }
 
-/** The pipes to the peers; none for a node that is alone and was given no port for them. */
+/** Creates the peer transport, or returns undefined for a single node without a peer port. */
 function makeTransport(
   config: NodeConfig,
   topology: Topology | undefined,
@@ -373,7 +377,7 @@ async function lock(config: NodeConfig): Promise<() => void> {
   }
 }
 
-/** An embedded node that keeps its rows in memory touches no directory. */
+/** Returns false for an embedded node with the memory engine, which uses no directory. */
 function hasOwnDirectory(config: NodeConfig, { isEmbedded = false }: NodeProcessOptions): boolean {
   return !isEmbedded || config.storage.engine !== 'memory';
 }
@@ -387,7 +391,8 @@ function nodeOptions(
   topology: Topology | undefined,
 ): Omit<ConstructorParameters<typeof Node>[0], 'updates'> {
   const { limits, members } = config;
-  // With fewer members than N, an R or W beyond them asks for all of them: the policy stays as the cluster grows.
+  // With fewer members than N, an R or W above the member count requires all members, so the policy need not
+  // change as the cluster grows.
   const n = topology?.read.replicaCount ?? config.replicas;
   return {
     id: config.nodeId,
@@ -421,7 +426,7 @@ function nodeOptions(
   };
 }
 
-/** A call with a `done` as a promise. */
+/** Converts a call that takes a `done` callback into a promise. */
 function completed(call: (done: (error?: Error) => void) => void): Promise<void> {
   return new Promise((resolve, reject) => call((error) => (error === undefined ? resolve() : reject(error))));
 }

@@ -1,8 +1,9 @@
 /**
- * Opens the storage of a node, and decides what to do if something is missing in it.
+ * Opens a node's storage and handles data loss.
  *
- * Where other replicas hold the rows the node goes on, and is made whole from them; a database that cannot be used at all is
- * set aside for an empty one. A lone node does not start without rows it had promised to keep, until that is accepted.
+ * If other replicas hold its rows, the node starts and rebuilds from them; an unusable database is
+ * quarantined and replaced by an empty one. A node without replicas refuses to start after losing
+ * acknowledged writes, until the operator accepts the loss.
  */
 
 import { existsSync, readdirSync, renameSync } from 'node:fs';
@@ -35,14 +36,14 @@ export interface StorageParts {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  /** Other nodes hold the rows of this one too. */
+  /** True if other nodes hold replicas of this node's rows. */
   readonly isReplaceable: boolean;
-  /** Go on without what was lost. */
+  /** Continue despite data loss. */
   readonly acceptLoss: boolean;
   readonly onFail: (failure: string) => void;
 }
 
-/** @throws StartError; CodedError `corrupt` if the database cannot be used and others hold its rows */
+/** @throws StartError; CodedError `corrupt` if the database is unusable and other replicas hold its rows */
 export async function openStorage(parts: StorageParts): Promise<Storage> {
   const { config, clock, random, log, isReplaceable, acceptLoss, onFail } = parts;
   const { engine, memoryBytesMax, evictionPolicy } = config.storage;
@@ -73,7 +74,7 @@ export async function openStorage(parts: StorageParts): Promise<Storage> {
   return storage;
 }
 
-/** Whether the rows of a directory are those in its LevelDB database. */
+/** Returns true if a directory's rows are still in the LevelDB database of format 1. */
 export function isOfEarlierRelease(config: Pick<NodeConfig, 'dataDir'>): boolean {
   const format = readIdentity(config)?.format;
   const isConverted = format === undefined && existsSync(storeDirectory(config.dataDir));
@@ -85,7 +86,8 @@ async function convertIfEarlier(parts: StorageParts): Promise<void> {
   const { dataDir } = config;
   if (isOfEarlierRelease(config)) {
     const store = storeDirectory(dataDir);
-    // The earlier release has been back since, or the last start ended right before it wrote the format.
+    // A store is stale here: the earlier release has run since, or the last conversion stopped before writing
+    // the format.
     if (existsSync(store)) renameSync(store, `${store}-before-${stamp()}`);
     const database = await LevelDbReader.open(dataDir);
     try {
@@ -98,7 +100,7 @@ async function convertIfEarlier(parts: StorageParts): Promise<void> {
       throw isDamaged && !isReplaceable ? lossError(config, error.message) : error;
     } finally {
       await database.close();
-      // LevelDB creates files when it opens a database, with a mode of its own.
+      // LevelDB creates files with its own permissions when it opens a database.
       restrictDataDirectory(dataDir);
     }
   }
@@ -106,7 +108,7 @@ async function convertIfEarlier(parts: StorageParts): Promise<void> {
   if (identity !== undefined && identity.format < DATA_FORMAT) writeIdentity(config, identity);
 }
 
-/** A directory that was in use has a store: one without was emptied by somebody. */
+/** Records a loss if a directory that was in use has no store, which means that it was deleted. */
 function noteIfGone({ dataDir }: NodeConfig): void {
   if (readIdentity({ dataDir }) === undefined || existsSync(storeDirectory(dataDir))) return;
   if (readLoss(dataDir) === undefined)
@@ -117,11 +119,11 @@ function stamp(): string {
   return new Date().toISOString().replace(/[:.]/g, '-');
 }
 
-/** A database that cannot be used: it is kept, and an empty one takes its place. */
+/** Moves an unusable database aside, so that an empty one can take its place. */
 export function setAside({ dataDir }: NodeConfig, log: Log, damage: string): void {
   const keptIn = join(dataDir, `damaged-${stamp()}`);
   makePrivateDirectory(keptIn);
-  // First of all: a crash half way must not leave a directory that looks new.
+  // Record the loss first: a crash halfway must not leave a directory that looks new.
   writeLoss(dataDir, { isCertain: true, words: damage });
   const names = readdirSync(dataDir);
   for (const path of [storeDirectory(dataDir), levelDbDirectory(dataDir)]) {
@@ -139,7 +141,7 @@ export function setAside({ dataDir }: NodeConfig, log: Log, damage: string): voi
   });
 }
 
-/** Nobody else holds the rows of a database that cannot be used. */
+/** Returns the error for an unusable database that has no other replica. */
 export function damageError({ dataDir }: NodeConfig, damage: string): StartError {
   const lines = [
     `${damage}.`,

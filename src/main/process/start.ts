@@ -1,9 +1,8 @@
 /**
- * `dure start`: one node in this process, from reading its configuration to its exit code.
+ * `dure start`: runs one node in this process, from loading its configuration to its exit code.
  *
- * A node that was started by `dure dev` has a channel to its parent. It tells the parent when it is
- * ready, and ends itself when the channel closes, so that nothing is left behind whatever kills the
- * parent.
+ * A node started by `dure dev` has an IPC channel to its parent. It reports readiness there, and stops when
+ * the channel closes, so that no node outlives a killed parent.
  */
 
 import { SystemClock } from '../../adapters/clock.ts';
@@ -20,23 +19,25 @@ import type { Departure } from './departure.ts';
 import { allocateYoung, collectByGrowth } from './gc-tuning.ts';
 import { type NodeProcess, startNode } from './node-process.ts';
 
-/** A stop that takes longer than this, and than its grace, is cut short, milliseconds. */
+/** Shutdown is aborted after this many milliseconds plus the drain grace period. */
 const stopMaxMs = 8000;
 
-/** A node that is no member any more sends clients to the others for so long, milliseconds. */
+/** How long a node that is no longer a member redirects clients before it stops, in milliseconds. */
 const sendAwayMs = 2000;
 
-/** How long a parent waits for a cluster to find together, milliseconds. */
+/** Maximum wait for peer connections before reporting readiness to the parent, in milliseconds. */
 const linkedMaxMs = 5000;
 
 export interface StartOptions {
   readonly sources: Sources;
-  /** Found on the command line already. */
+  /** Problems already found on the command line. */
   readonly problems: readonly Problem[];
   readonly acceptStorageLoss: boolean;
 }
 
-/** Runs until the node stops. Sets or calls the exit code. */
+/**
+ * Starts the node. Sets `process.exitCode` if that fails; otherwise the process exits when the node stops.
+ */
 export async function runStart(options: StartOptions): Promise<void> {
   const loaded = loadConfig(options.sources);
   const problems = [...options.problems, ...loaded.problems];
@@ -70,7 +71,7 @@ export async function runStart(options: StartOptions): Promise<void> {
     process.disconnect?.();
     return;
   }
-  // In this order: where nobody listens for a signal, not even for a moment, one on its way is lost.
+  // Install the new signal handlers before removing the old ones, or a signal in between could be lost.
   const stop = stopOnSignal(node, log, stopMaxMs + config.limits.drainGraceMs);
   started();
   node.departed.then((departure) => depart(departure, config, log, stop));
@@ -81,7 +82,7 @@ export async function runStart(options: StartOptions): Promise<void> {
     });
     stop('its storage failed', EXIT.storageFailed);
   });
-  // For the parent, ready means that requests will work, so not before the others can be reached.
+  // The parent expects requests to succeed once the node is ready, so wait for the peers first.
   if (process.send !== undefined) {
     await node.linked(linkedMaxMs);
     if (process.connected) process.send({ ready: true });
@@ -89,9 +90,10 @@ export async function runStart(options: StartOptions): Promise<void> {
 }
 
 /**
- * A node that waits to be taken in may do so for long, and has nothing yet that a stop would have to save. Told to
- * stop it ends at once: as the first process of a container it would not, by itself.
- * @returns what is called when it has started
+ * Exits immediately on a signal during startup. A join may take long, and there is nothing to save yet. As
+ * PID 1 in a container, the process would otherwise ignore the signal.
+ *
+ * @returns a function that removes the handlers
  */
 function endableStart(): () => void {
   const ends = [
@@ -106,14 +108,14 @@ function endableStart(): () => void {
   };
 }
 
-/** The node has no part in the cluster any more, and ends. */
+/** Stops a node that is no longer a member of its cluster. */
 function depart({ kind, epoch }: Departure, { dataDir }: NodeConfig, log: FoldedLog, stop: Stop): void {
   const meaning =
     kind === 'left'
       ? `this node has left the cluster and transferred its data; ${dataDir} may be deleted`
       : `the cluster continues without this node; ${dataDir} is left unchanged and is no longer used`;
   log.write(kind === 'left' ? 'info' : 'alarm', `node-${kind}`, { epoch, meaning });
-  // For a parent that would start a node again that ended.
+  // Notify the parent, which might otherwise restart the node.
   if (process.connected) process.send?.({ departed: kind });
   const [reason, code] =
     kind === 'left' ? ['it has left the cluster', 0] : ['it was removed', EXIT.notMember];
@@ -132,7 +134,9 @@ async function openLog(config: NodeConfig): Promise<FoldedLog> {
   return new FoldedLog(log.isPretty ? log : withFormerEventNames(log), new SystemClock());
 }
 
-/** A bug must not go on: what it left in memory could reach the disk and the peers. */
+/**
+ * Exits on any uncaught error, since corrupt in-memory state could otherwise reach the disk and the peers.
+ */
 function crashLoudly(log: FoldedLog): void {
   const crash = (error: unknown): void => {
     const { message, stack } = error instanceof Error ? error : new Error(String(error));
@@ -146,7 +150,7 @@ function crashLoudly(log: FoldedLog): void {
 
 type Stop = (reason: string, exitCode: number) => void;
 
-/** @returns what stops the node, for another reason than a signal. */
+/** Installs the signal handlers. Returns a function that stops the node for other reasons. */
 function stopOnSignal(node: NodeProcess, log: FoldedLog, maxMs: number): Stop {
   let stopping = false;
   const stop = (reason: string, exitCode = 0): void => {
@@ -165,7 +169,7 @@ function stopOnSignal(node: NodeProcess, log: FoldedLog, maxMs: number): Stop {
         process.exit(exitCode);
       },
       (error: unknown) => {
-        // A storage that failed does not close well either.
+        // A failed storage is expected to fail on close too.
         if (exitCode === 0) log.write('alarm', 'stop-failed', { reason: String(error) });
         log.flush();
         process.exit(exitCode === 0 ? EXIT.failed : exitCode);
