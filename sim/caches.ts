@@ -1,6 +1,6 @@
 /**
- * Clients with caches in a simulated cluster, one at each node: they keep what they read until they are told that it is old. When
- * all is healed and at rest, none may keep what the store does not hold.
+ * Simulated clients with client-side caches, one per node. Each caches what it reads until it receives an
+ * invalidation. Once the cluster has recovered and is idle, no cache may hold a stale value.
  */
 
 import { type ByteString, byteString } from '../src/base/bytes.ts';
@@ -15,7 +15,7 @@ import type { Schedule } from './schedule.ts';
 
 const textOf = (row: Row | undefined): string => (row === undefined ? 'nothing' : byteString(rowValue(row)));
 
-/** The cache of a client of one life of a node: it ends with that. */
+/** A client's cache. It lasts for one incarnation of its node. */
 class Cache implements CachingClient {
   readonly kept: Map<ByteString, string> = new Map();
   readonly life: number;
@@ -48,7 +48,7 @@ class Cache implements CachingClient {
 }
 
 export class Caches implements Guest {
-  /** Values that were held against the store. */
+  /** Number of cached values that were compared with the store. */
   compared = 0;
   readonly #plan: Plan;
   readonly #random: Prng;
@@ -75,7 +75,7 @@ export class Caches implements Guest {
     ]).flat();
   }
 
-  /** Somebody reads something, and again a little later. */
+  /** Reads a random key at a random node, and schedules the next read. */
   #read(): void {
     if (this.#isOver) return;
     const machine = this.#random.pick(this.#cluster!.present);
@@ -104,7 +104,7 @@ export class Caches implements Guest {
         const options = { policy: { r: n, w: n, strict }, timeoutMs: 3000 };
         this.#cluster!.input(machine, (node) =>
           node.read(key, options, (error, row) => {
-            // It was told of it by this read.
+            // This read itself may have invalidated the entry.
             if (error !== undefined || !kept.has(key)) return;
             this.compared++;
             if (textOf(row) === text) return;

@@ -1,39 +1,39 @@
-/** Which members come and go in a run, and when: drawn from the seed with the rest of its plan. */
+/** Generates the topology changes of a plan from its seed. */
 
 import type { Prng } from '../src/base/prng.ts';
 
-/** A change of the members that somebody asks for, again and again until it is begun or the chaos is over. */
+/** A topology change. It is requested repeatedly until it starts or the fault phase ends. */
 export interface PlanChange {
   readonly atMs: number;
   readonly kind: 'join' | 'leave' | 'remove' | 'replace' | 'weight' | 'cancel';
-  /** Who comes, goes, is lost for good, or weighs otherwise; for `replace` who comes. */
+  /** The node that joins, leaves, is removed or changes weight. For `replace`, the joining node. */
   readonly node: number;
-  /** For `replace`: who is lost for good. */
+  /** For `replace`: the permanently lost node. */
   readonly lost: number;
-  /** Whom it is asked of first. */
+  /** The node that receives the first request. */
   readonly through: number;
   readonly weight: number;
 }
 
-/** Members that come and go while the run lasts. */
+/** The topology changes of a run. */
 export interface ChurnPlan {
-  /** Machines beside the founders, numbered after them, that wait to be taken in. */
+  /** Number of spare machines that may join. They are numbered after the bootstrap nodes. */
   readonly spares: number;
   readonly zones: number;
   readonly changes: readonly PlanChange[];
 }
 
-/** What churn is drawn from. */
+/** Inputs of `drawChurn`. */
 export interface ChurnContext {
   readonly nodes: number;
   readonly w: number;
   readonly durationMs: number;
   readonly kinds: readonly PlanChange['kind'][] | undefined;
-  /** How many changes, at least and at most. */
+  /** Minimum and maximum number of changes. */
   readonly count: readonly [number, number] | undefined;
 }
 
-/** The comings and goings of a plan. Members are lost for good only where W copies outlive them. */
+/** Generates topology changes. At most one member is lost permanently, and only if W > 1. */
 export function drawChurn(prng: Prng, { nodes, w, durationMs, kinds, count }: ChurnContext): ChurnPlan {
   const spares = prng.pick([1, 1, 2, 3]);
   const may = kinds ?? ['join', 'join', 'leave', 'leave', 'remove', 'replace', 'weight', 'cancel'];
@@ -42,7 +42,7 @@ export function drawChurn(prng: Prng, { nodes, w, durationMs, kinds, count }: Ch
   const members = Array.from({ length: nodes }, (_, i) => i);
   let losses = Math.min(w - 1, 1);
   let isLoss = false;
-  // Founders that stay: of three members two can do without the third; of two, one cannot.
+  // Remaining bootstrap nodes. A majority survives the loss of one in three, but not of one in two.
   let founders = nodes;
   const wanted = prng.between(...(count ?? [1, 4]));
   for (let i = 0; i < wanted; i++) {

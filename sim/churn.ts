@@ -1,11 +1,11 @@
 /**
- * Churn: members come and go while the run lasts. A change is asked of one node after another until it is begun, as
- * somebody does who is told "not now" or nothing at all. A machine that was taken in is started with what it was told; one
- * that learned that it is no member any more is ended. A member that is lost for good (`remove`, `replace`) is ended first,
- * and its disk with it: that is what whoever asks vouches for.
+ * Requests the plan's topology changes as an operator would. A change that is rejected or unanswered is
+ * retried at the next node until it starts. An admitted machine is started with the current topology, and one
+ * that learns it is no longer a member is stopped. For `remove` and `replace`, the lost machine is destroyed
+ * first, because the operator must guarantee that it does not return.
  *
- * When the faults are over, changes that nobody has begun are dropped, but those for members that are lost: the cluster
- * would wait for them for ever.
+ * When the fault phase ends, changes that have not started are dropped, except those for lost members: the
+ * cluster would wait for those members forever.
  */
 
 import { Prng } from '../src/base/prng.ts';
@@ -17,10 +17,10 @@ import type { Plan } from './plan.ts';
 import type { Schedule } from './schedule.ts';
 import { EVENT, type Trace } from './trace.ts';
 
-/** Between two looks at what waits, and between two attempts for one change, microseconds. */
+/** Poll interval, and retry interval for a change, in microseconds. */
 const lookEveryUs = 50_000;
 const retryUs = 200_000;
-/** A change that is in the way of a lost member's for so long is given up, microseconds. */
+/** A change that blocks the removal of a lost member for this long is cancelled (microseconds). */
 const cancelAfterUs = 2_000_000;
 
 export function zonesOf({ churn }: Plan): number {
@@ -29,10 +29,10 @@ export function zonesOf({ churn }: Plan): number {
 
 interface WaitingChange {
   readonly change: PlanChange;
-  /** The next machine to be asked. */
+  /** Index of the next machine to send the request to. */
   next: number;
   isAsking: boolean;
-  /** How often it was asked for: an answer that never came must not end a later question. */
+  /** Number of attempts. Keeps the timeout of an earlier attempt from ending a later one. */
   questions: number;
   retryAt: number;
   askedFirstAt: number;
@@ -65,7 +65,7 @@ export class Churn {
     if (plan.churn !== undefined) cluster.newsFor = (machine) => this.#newsFor(machine);
   }
 
-  /** Each change of the plan is asked for at its time. */
+  /** Schedules each change of the plan. */
   begin(startMs: number): void {
     const { churn } = this.#plan;
     if (churn === undefined) return;
@@ -75,15 +75,15 @@ export class Churn {
     this.#schedule.after(lookEveryUs, () => this.#look());
   }
 
-  /** The chaos is over: what nobody has begun is not asked for any more, unless the cluster cannot do without. */
+  /** Ends the fault phase. Drops changes that have not started, except those for lost members. */
   healed(): void {
     this.#isOver = true;
-    // Whoever was asked may take it up yet.
+    // A request in flight may still start its change.
     for (const waiting of this.#waiting) if (waiting.isAsking) this.#asking.add(waiting);
     this.#waiting = this.#waiting.filter(({ change }) => isForLost(change));
   }
 
-  /** Requests that nobody has answered: the topology may change yet. */
+  /** Number of requests that may still change the topology. */
   get pending(): number {
     return (
       this.#waiting.filter(({ change, isAsking }) => isAsking || isForLost(change)).length + this.#asking.size
@@ -116,7 +116,7 @@ export class Churn {
     }
   }
 
-  /** Starts whoever was taken in, and ends whoever learned that it is no member any more. */
+  /** Starts admitted machines, and stops those that have learned they are no longer members. */
   #meet(topology: Topology): void {
     for (const machine of this.#cluster.machines) {
       if (machine.state === 'unborn' && topology.has(machine.id)) this.#cluster.bear(machine.index, topology);
@@ -127,7 +127,10 @@ export class Churn {
     }
   }
 
-  /** A process that starts asks the others over HTTP, and perhaps reaches one that is up to date. */
+  /**
+   * Simulates a starting process that fetches the topology over HTTP. During faults, half of the attempts
+   * fail.
+   */
   #newsFor(machine: Machine): Topology | undefined {
     const others = this.#cluster.present.filter((other) => other !== machine && other.ready);
     if (others.length === 0 || (!this.#isOver && this.#prng.chance(0.5))) return undefined;
@@ -135,7 +138,10 @@ export class Churn {
     return topologies.reduce((one, other) => (other.epoch > one.epoch ? other : one));
   }
 
-  /** One that runs and hears nobody any more asks likewise: those who dropped it do not take its pipes. */
+  /**
+   * A running node with no live peers fetches the topology too, because peers that removed it reject its
+   * connections.
+   */
   #askForNews(machine: Machine, latest: Topology): void {
     if (!this.#isOver || machine.node === undefined || machine.node.topology.epoch === latest.epoch) return;
     const hears = machine.node.members().some(({ id, live }) => live && id !== machine.id);
@@ -147,14 +153,14 @@ export class Churn {
     const owns = (index: number): boolean => topology.read.has(this.#id(index));
     switch (change.kind) {
       case 'join':
-        // Taken in once, and then the change was given up: a process that left does not come again.
+        // If the join was cancelled after admission, the process has exited and does not return.
         return isMember(change.node) || this.#cluster.machines[change.node]!.state === 'gone';
       case 'leave':
         return !isMember(change.node) || topology.change?.nodes.includes(this.#id(change.node)) === true;
       case 'remove':
         return !isMember(change.lost) && !owns(change.lost);
       case 'replace':
-        // Where another change was in the way, it was removed without a successor.
+        // If another change blocked the replacement, the node was removed without a successor.
         return !isMember(change.lost) && !owns(change.lost);
       default:
         return false;
@@ -175,7 +181,7 @@ export class Churn {
     const request = inTheWay ? this.#wayOut(change, topology) : this.#requestOf(change);
     const giveUp = (): void => {
       if (!waiting.isAsking || waiting.questions !== question) return;
-      // A process that ended answers nobody.
+      // A process that has exited never replies.
       if (machine.life !== life) this.#answered(waiting);
       else this.#schedule.after(retryUs, giveUp);
     };
@@ -186,7 +192,8 @@ export class Churn {
         this.#answered(waiting);
         const words = error === undefined ? 'begun' : `${error.code}: ${error.message}`;
         this.#trace.say(this.#schedule.now, () => `${machine.id} → ${request.kind} ${words}`);
-        // What was begun may be given up by another, and is not asked for again; what must be done is, until it is seen.
+        // A started change is not requested again, even if it is cancelled later. Changes for lost members
+        // are retried until the topology shows them.
         if (error === undefined && !isForLost(change)) this.#drop(waiting);
         else if (error?.code === 'invalid' && change.kind === 'cancel') this.#drop(waiting);
       }),
@@ -198,14 +205,17 @@ export class Churn {
     this.#asking.delete(waiting);
   }
 
-  /** A change is in the way of that of a lost member, and may wait for that one itself: so it must know. */
+  /**
+   * Returns the request that unblocks the removal of a lost member: the change in progress may itself be
+   * waiting for that member.
+   */
   #wayOut(change: PlanChange, topology: Topology | undefined): TopologyRequest {
     const id = this.#id(change.lost);
     if (topology === undefined || topology.phase === 'steady') return this.#requestOf(change);
     const { phase } = topology;
     const { gone, nodes, kind } = topology.change!;
     const isOther = !gone.includes(id);
-    // Or it waits for a newcomer whose process has ended: it was taken in once before, and the change given up.
+    // The change may also be waiting for a joining node that exited after an earlier, cancelled join.
     const isComing = kind === 'join' || kind === 'replace';
     const isAbandoned =
       isComing && this.#cluster.machines.some((one) => one.state === 'gone' && nodes.includes(one.id));
@@ -223,7 +233,7 @@ export class Churn {
       case 'remove':
         return { kind, ids: [this.#id(lost)] };
       case 'replace':
-        // Taken in once, and then the change was given up: a process that left does not come again.
+        // If the replacement was cancelled after admission, the process has exited and does not return.
         if (this.#cluster.machines[node]!.state === 'gone') return { kind: 'remove', ids: [this.#id(lost)] };
         return { kind, id: this.#id(lost), member };
       case 'weight':

@@ -6,7 +6,7 @@ import type { Plan, PlanOp } from './plan-types.ts';
 
 const dayMs = 86_400_000;
 
-/** The clocks of several machines are stepped within so long of each other, milliseconds. */
+/** The clocks of all affected machines jump within this window, in milliseconds. */
 const spreadMs = 200;
 
 export function withWrongDate(prng: Prng, plan: Plan): Plan {
@@ -30,7 +30,10 @@ export function withWrongDate(prng: Prng, plan: Plan): Plan {
   return { ...plan, faults: faults.sort((a, b) => a.atMs - b.atMs) };
 }
 
-/** Returns true if wrong clocks decide what stays of siblings and collections: through expiry, a flush or a last-write-wins write. */
+/**
+ * Returns true if wrong clocks affect which siblings and collection elements survive, through expiry, a flush
+ * or a last-write-wins write.
+ */
 export function isDecidedByWrongClocks(plan: Plan): boolean {
   const usesTime = ({ kind, plain, collection }: PlanOp): boolean =>
     kind === 'expire' || kind === 'flush' || plain === true || collection?.ttlMs !== undefined;

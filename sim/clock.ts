@@ -1,18 +1,18 @@
 /**
- * A simulated node's two clocks. Wall time may be wrong (skew), run fast or slow (drift) and jump;
- * monotonic time only drifts, and starts at an arbitrary number in each life of a process.
+ * The clocks of a simulated node. Wall time may be skewed, drift and jump. Monotonic time only drifts, and
+ * starts at an arbitrary value in each process.
  */
 
 import type { Clock } from '../src/ports/clock.ts';
 import type { Schedule } from './schedule.ts';
 
-/** What a right wall clock shows when a run begins, milliseconds since 1970. */
+/** The correct wall time at the start of a run, in Unix milliseconds. */
 export const EPOCH_MS = 1_750_000_000_000;
 
 export interface ClockFaults {
-  /** How far the wall clock is ahead (behind, if negative) at the start, milliseconds. */
+  /** Initial offset of the wall clock in milliseconds; positive is ahead. */
   readonly skewMs: number;
-  /** How much faster (slower, if negative) both clocks run, parts in a million. */
+  /** Drift of both clocks in parts per million; positive is fast. */
   readonly driftPpm: number;
 }
 
@@ -36,12 +36,12 @@ export class SimClock implements Clock {
     return this.#monotonicStart + this.#schedule.now * this.#rate;
   }
 
-  /** Sets how far the wall clock is off, milliseconds: the wall jumps. */
+  /** Steps the wall clock to the given offset, in milliseconds. */
   setSkew(skewMs: number): void {
     this.#skewMs = skewMs;
   }
 
-  /** A new process: monotonic time starts somewhere else. */
+  /** Sets the origin of monotonic time for a new process. */
   reboot(monotonicStart: number): void {
     this.#monotonicStart = monotonicStart;
   }

@@ -1,11 +1,11 @@
 /**
- * The cluster: unmodified nodes, each on simulated ports, in one process under one schedule.
+ * The simulated cluster: unmodified nodes on simulated ports, in one process under one scheduler.
  *
- * A machine has a disk and a clock, which stay, and a process, which comes and goes: `start` makes a new `Node` on the
- * surviving disk, `crash` and `losePower` end it, `freeze` stops it so that everything meant for it piles up and
- * arrives in a burst. An input that was meant for one life of a process never reaches the next.
+ * A machine's disk and clock outlive its processes. `start` creates a new `Node` on the existing disk,
+ * `crash` and `losePower` kill it, and `freeze` pauses it so that its inputs queue up and arrive in a burst.
+ * An input for one incarnation of a process never reaches the next.
  *
- * A node that throws is a finding, kept in `faults`; the machine is then as if crashed.
+ * An exception in a node is recorded as a finding in `faults`, and crashes the machine.
  */
 
 import { CodedError } from '../src/base/errors.ts';
@@ -22,7 +22,7 @@ import { type NetworkProfile, SimNetwork } from './network.ts';
 import type { Micros, Schedule } from './schedule.ts';
 import { EVENT, type Trace } from './trace.ts';
 
-/** What the simulation needs of `src/node/node.ts`. */
+/** The part of `src/node/node.ts` that the simulation uses. */
 export interface SimulatedNode extends NodeApi, TransportHandler {
   start(done: (error?: CodedError) => void): void;
   tick(): void;
@@ -38,20 +38,23 @@ export type NodeFactory = (options: NodeOptions, ports: NodePorts) => SimulatedN
 export interface ClusterConfig {
   readonly seed: number;
   readonly ids: readonly NodeId[];
-  /** The first so many machines are founders; the others wait to be taken in. */
+  /** Number of bootstrap nodes. They come first in `ids`; the other machines are spares. */
   readonly founders?: number;
   readonly clocks: readonly ClockFaults[];
   readonly network: NetworkProfile;
   readonly disk: DiskProfile;
-  /** Options of each node, all but the ports. */
+  /** Returns a node's options, without the ports. */
   readonly optionsOf: (index: number) => NodeOptions;
-  /** Between two ticks of a node. */
+  /** Interval between a node's ticks. */
   readonly tickUs: Micros;
-  /** 0: a turn ends right after the input that asked for it; else inputs of so long share a turn. */
+  /**
+   * Inputs within this window share an event-loop iteration. With 0, an iteration ends right after the input
+   * that woke it.
+   */
   readonly turnUs: Micros;
 }
 
-/** A machine. */
+/** A simulated machine and the state of its current process. */
 export class Machine {
   readonly index: number;
   readonly id: NodeId;
@@ -59,30 +62,33 @@ export class Machine {
   readonly disk: SimDisk;
   node: SimulatedNode | undefined;
   storage: SimStorage | undefined;
-  /** Whether `start` has completed in this life. */
+  /** True once `start` has completed in this incarnation. */
   ready = false;
-  /** Raised with each start and each end of a process. */
+  /** Incremented whenever a process starts or exits. */
   life = 0;
   frozen = false;
-  /** What piles up while it is frozen. */
+  /** Inputs queued while the process is frozen. */
   pending: (() => void)[] = [];
   woken = false;
   turnSet = false;
-  /** Cleared when the process stops: what is still told to it changes nothing any more. */
+  /** Cleared during shutdown, after which no more iterations run. */
   turning = true;
-  /** It was told to stop, and is to be started again when it has ended. */
+  /** True if the process is shutting down and must be restarted once it has exited. */
   startsAgain = false;
   isStopping = false;
-  /** `unborn`: waits to be taken in. `gone`: it left, or was lost for good, and its process has ended. */
+  /**
+   * `unborn`: a spare that has not joined. `gone`: decommissioned or permanently lost, and its process has
+   * exited.
+   */
   state: 'unborn' | 'present' | 'gone' = 'present';
-  /** What it was told when it was taken in; undefined for a founder. */
+  /** The topology received on joining; undefined for a bootstrap node. */
   joinedWith: Topology | undefined = undefined;
   topologySeen: Topology | undefined = undefined;
-  /** Each input takes so long, microseconds; 0 for no time at all. */
+  /** CPU time per input, in microseconds; 0 unless the machine is slow. */
   slowUs = 0;
-  /** When a slow machine will have worked off what it was given. */
+  /** When a slow machine will have processed its backlog. */
   busyUntil = 0;
-  /** Since when it waits for its storage to take a batch. */
+  /** When the process began waiting for storage to complete a write batch. */
   writingSince: Micros | undefined = undefined;
 
   constructor(index: number, id: NodeId, clock: SimClock, disk: SimDisk) {
@@ -97,30 +103,30 @@ export class Machine {
   }
 }
 
-/** How long a process that stops waits for its requests, and for the others, microseconds. */
+/** How long a stopping process waits for its requests and for its peers, in microseconds. */
 const STOP_TIMES = {
   drain: { leastUs: 100_000, mostUs: 2_000_000 },
   linger: { leastUs: 80_000, mostUs: 1_000_000 },
   pollUs: 10_000,
 } as const;
 
-/** A slow machine is behind by so much at most, microseconds. */
+/** Maximum backlog of a slow machine, in microseconds. */
 const BACKLOG_MAX_US = 600_000;
 
 export class Cluster {
   readonly machines: readonly Machine[];
   readonly network: SimNetwork;
-  /** Nodes that threw: always a finding. */
+  /** Exceptions and failed starts of nodes. Each is a finding. */
   readonly faults: string[] = [];
-  /** Epochs of which two nodes knew different ones: always a finding. */
+  /** Epochs for which two nodes had different topologies. Each is a finding. */
   readonly epochsContradicted: Set<string> = new Set();
-  /** Every epoch a node knew, and what it said. */
+  /** For each epoch, the first node seen with it and a summary of its topology. */
   readonly #epochs: Map<number, { readonly node: NodeId; readonly words: string }> = new Map();
-  /** What other members tell a process that starts, by other ways than its pipes; undefined if nobody does. */
+  /** Returns the topology that a starting process fetches over HTTP, or undefined if it reaches no peer. */
   newsFor: ((machine: Machine) => Topology | undefined) | undefined;
-  /** Called when a process ends, so that its clients learn of it. */
+  /** Called when a process exits, so that its clients can be notified. */
   onEnd: ((machine: Machine) => void) | undefined;
-  /** Called when a process is frozen or slow: the deadlines of its requests mean nothing then. */
+  /** Called when a process is frozen or slowed, since its requests may then miss their deadlines. */
   onFreeze: ((machine: Machine) => void) | undefined;
   readonly #schedule: Schedule;
   readonly #trace: Trace;
@@ -150,12 +156,12 @@ export class Cluster {
     });
   }
 
-  /** The machines whose nodes take part: all but those that wait to be taken in or have gone for good. */
+  /** All machines except unused spares and those that are permanently gone. */
   get present(): Machine[] {
     return this.machines.filter((machine) => machine.state === 'present');
   }
 
-  /** The latest topology any process knows; undefined if none runs. */
+  /** The latest topology of any running process; undefined if none is running. */
   get topology(): Topology | undefined {
     let latest: Topology | undefined;
     for (const { node } of this.machines) {
@@ -165,7 +171,7 @@ export class Cluster {
     return latest;
   }
 
-  /** A machine is taken in: it starts with what it was told. */
+  /** Starts a spare machine that was admitted in `topology`. */
   bear(index: number, topology: Topology): void {
     const machine = this.machines[index]!;
     machine.state = 'present';
@@ -173,7 +179,7 @@ export class Cluster {
     this.start(index);
   }
 
-  /** The process ends for good: after it left, or (`silent`) with its machine. */
+  /** Stops a machine permanently: after decommissioning, or (`silent`) by power loss. */
   bury(index: number, silent: boolean): void {
     if (silent) this.losePower(index);
     else this.crash(index);
@@ -236,7 +242,9 @@ export class Cluster {
     this.#tickStorageLater(machine, life);
   }
 
-  /** As configured, with what the machine was told when it was taken in, or what the others tell it now. */
+  /**
+   * Returns the configured options, with the newer of the join-time topology and the one fetched from peers.
+   */
   #optionsOf(machine: Machine): NodeOptions {
     const given = this.#config.optionsOf(machine.index);
     const news = this.newsFor?.(machine);
@@ -245,40 +253,43 @@ export class Cluster {
     return told === undefined ? given : { ...given, topology: told };
   }
 
-  /** What a start reads from the disk; undefined if it could not, and the machine is started again. */
+  /**
+   * Runs a start-up step that reads the disk. Returns undefined if it throws; after a storage error the
+   * machine is restarted.
+   */
   #read<T>(machine: Machine, read: () => T): T | undefined {
     try {
       return read();
     } catch (error) {
       if (error instanceof CodedError && error.code.startsWith('storage-')) this.#startFailed(machine, error);
-      // It reads, or is told, that it is no member any more: its process ends, and is not started again.
+      // The node is no longer a member, so it exits and is not restarted.
       else if (error instanceof CodedError && error.code === 'unavailable') this.bury(machine.index, false);
       else this.#threw(machine, error);
       return undefined;
     }
   }
 
-  /** Kills the process (`kill -9`): what it wrote is kept. */
+  /** Kills the process (`kill -9`). Completed writes survive. */
   crash(index: number): void {
     this.#end(index, false, (disk) => disk.crash());
   }
 
-  /** Cuts the power: what was not synced may be lost, and peers hear nothing. */
+  /** Cuts the power. Unsynced writes may be lost, and peers see no connection close. */
   losePower(index: number, torn = false): void {
     this.#end(index, true, (disk) => disk.losePower(torn));
   }
 
-  /** The machine is lost and an empty one takes its place. */
+  /** Replaces the machine with an empty one. */
   wipe(index: number): void {
     this.#end(index, true, (disk) => disk.wipe());
   }
 
-  /** The machine's disk is replaced by an older copy of itself. */
+  /** Restores the machine's disk from an older snapshot. */
   restore(index: number, snapshot: DiskSnapshot): void {
     this.#end(index, true, (disk) => disk.restore(snapshot));
   }
 
-  /** From now on each input takes the machine so long; 0 is as before. */
+  /** Sets the CPU time per input; 0 restores normal speed. */
   slowCpu(index: number, slowUs: number): void {
     const machine = this.machines[index]!;
     machine.slowUs = slowUs;
@@ -286,8 +297,9 @@ export class Cluster {
   }
 
   /**
-   * Stops the process as SIGTERM does (`src/main/process/drain.ts`): it takes no new requests, finishes those under way, says
-   * goodbye, answers until the others heard that, and closes its storage.
+   * Stops the process as SIGTERM does (`src/main/process/drain.ts`): it rejects new requests, finishes those
+   * in flight, announces its shutdown, keeps serving until its peers acknowledge that, and closes its
+   * storage.
    */
   stop(index: number): void {
     const machine = this.machines[index]!;
@@ -307,7 +319,7 @@ export class Cluster {
           STOP_TIMES.linger,
           (node) => node.isGoodbyeHeard,
           () => {
-            // As a process does: one last turn, no more after it, and then the storage is closed.
+            // Like a real process, run one last iteration and then close the storage.
             machine.node!.endTurn();
             machine.turning = false;
             machine.storage?.close(() => {
@@ -319,7 +331,10 @@ export class Cluster {
     );
   }
 
-  /** Runs `then` as an input of a node when that is so, but not before the least of the times, and at the greatest in any case. */
+  /**
+   * Runs `then` as an input of the node once `condition` holds, but no earlier than `minUs` and no later than
+   * `maxUs`.
+   */
   #when(
     machine: Machine,
     { leastUs, mostUs }: { readonly leastUs: Micros; readonly mostUs: Micros },
@@ -339,7 +354,7 @@ export class Cluster {
     this.#schedule.after(leastUs, again);
   }
 
-  /** Stops the machine's time for the process: nothing is handled until `thaw`. */
+  /** Pauses the process. No input is handled until `thaw`. */
   freeze(index: number): void {
     const machine = this.machines[index]!;
     if (!machine.up || machine.frozen) return;
@@ -347,7 +362,7 @@ export class Cluster {
     this.onFreeze?.(machine);
   }
 
-  /** The process goes on: what piled up is handled at once, in order. */
+  /** Resumes the process and handles its queued inputs in order. */
   thaw(index: number): void {
     const machine = this.machines[index]!;
     if (!machine.frozen) return;
@@ -357,7 +372,10 @@ export class Cluster {
     for (const run of pending) this.#schedule.after(0, run);
   }
 
-  /** Runs an input of a node and, if it asked for it, ends its turn. Kept while it is frozen. */
+  /**
+   * Runs an input on a node, then ends the iteration if the node requested that. Inputs of a frozen node are
+   * queued.
+   */
   input(machine: Machine, run: (node: SimulatedNode) => void): void {
     this.#run(machine, machine.life, () => {
       if (machine.node) run(machine.node);
@@ -377,11 +395,11 @@ export class Cluster {
     this.#runNow(machine, life, run);
   }
 
-  /** A slow machine works one input off after another; what it is given meanwhile waits its turn. */
+  /** Queues an input on a slow machine, which processes inputs one at a time. */
   #queue(machine: Machine, life: number, run: () => void): void {
     const now = this.#schedule.now;
     const free = Math.max(now, machine.busyUntil);
-    // More than a machine can bear is not simulated: it would never get out again.
+    // Sustained overload is not simulated, because the machine would never catch up.
     const takes = free - now > BACKLOG_MAX_US ? 0 : machine.slowUs;
     machine.busyUntil = free + takes;
     this.#schedule.at(machine.busyUntil, () => {
@@ -413,7 +431,7 @@ export class Cluster {
   }
 
   #endTurn(machine: Machine): void {
-    // A turn may ask for one more; a node that asks for ever is broken.
+    // An iteration may request another, but an endless chain is a bug.
     for (let round = 0; machine.woken && machine.node && machine.turning; round++) {
       if (round === 1000) throw new Error('the node asked for a thousand turns in a row');
       machine.woken = false;
@@ -489,10 +507,10 @@ export class Cluster {
     this.crash(machine.index);
   }
 
-  /** A process that cannot start ends, and is started again: a disk that fails may be well by then. */
+  /** Crashes and restarts a process that failed to start, since the disk may have recovered by then. */
   #startFailed(machine: Machine, error: CodedError): void {
     const life = machine.life;
-    // It was told that it is no member any more: its process ends, and is not started again.
+    // The node is no longer a member, so it exits and is not restarted.
     if (error.code === 'unavailable') {
       this.#schedule.after(0, () => {
         if (machine.life === life) this.bury(machine.index, false);

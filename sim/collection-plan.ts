@@ -1,4 +1,4 @@
-/** What clients of a run do to collections: drawn from the seed with the rest of its plan. */
+/** Generates the collection requests of a plan from its seed. */
 
 import type { Prng } from '../src/base/prng.ts';
 import type { PartLimits } from '../src/rows/parts.ts';
@@ -9,18 +9,18 @@ export type { CollectionRequest, Deed };
 export const FAMILIES = ['hash', 'set', 'sorted', 'list', 'stream'] as const;
 export type Family = (typeof FAMILIES)[number];
 
-/** What collections are drawn from; hunts for planted bugs narrow it. */
+/** Constraints on the collection workload, set by targeted searches. */
 export interface CollectionBias {
   readonly families?: readonly Family[];
-  /** Requests on each. */
+  /** Number of requests per collection. */
   readonly ops?: number;
-  /** Only these, beside reads. */
+  /** The only operations to use, besides reads. */
   readonly deeds?: readonly Deed[];
-  /** They only grow, until they expire. */
+  /** If true, collections only grow until they expire. */
   readonly isGrowing?: boolean;
-  /** The share of the changes of sets and sorted sets around which somebody adds an element again. */
+  /** Fraction of set and sorted-set changes that get a concurrent re-add of an element. */
   readonly againShare?: number;
-  /** `parts` of the plan. */
+  /** Overrides the plan's `parts`. */
   readonly parts?: PartLimits;
 }
 
@@ -32,12 +32,12 @@ const deedsOf: Readonly<Record<Family, readonly Deed[]>> = {
   stream: ['add', 'add', 'add', 'take', 'take', 'remove'],
 };
 const namesMax = 4;
-/** XTRIM leaves so many. */
+/** The MAXLEN of XTRIM. */
 export const TRIMMED_TO = 4;
-/** A group gives so many entries at once. */
+/** The COUNT of XREADGROUP. */
 export const GIVEN_MOST = 2;
 
-/** Numbers of their keys stand apart from those of registers. */
+/** Collection key numbers start here, so that they do not collide with those of registers. */
 const firstKey = 1000;
 
 export function collectionKey(family: Family): number {
@@ -54,7 +54,7 @@ export interface CollectionContext {
   readonly bias: CollectionBias;
 }
 
-/** A few requests on one or two collections, beside what else a run does. */
+/** Generates requests on one or two collections, to add to the rest of the workload. */
 export function drawCollectionOps(prng: Prng, { nodes, durationMs, bias }: CollectionContext): PlanOp[] {
   const families = bias.families ?? [prng.pick(FAMILIES), ...(prng.chance(0.3) ? [prng.pick(FAMILIES)] : [])];
   const isCleared = prng.chance(0.2);
@@ -71,7 +71,7 @@ export function drawCollectionOps(prng: Prng, { nodes, durationMs, bias }: Colle
     for (let left = bias.ops ?? prng.between(10, 35); left > 0; left--) {
       const isRare = whole.length > 0 && prng.chance(0.08);
       let deed = prng.chance(0.2) ? 'read' : prng.pick(isRare ? whole : deeds);
-      // What is gone of one that only grew is gone because it expired.
+      // In a grow-only collection, only expiry can explain a missing element.
       if (isGrowing && deed !== 'read') deed = left === 1 ? 'expire' : 'add';
       const atMs =
         bursts > 0
@@ -86,7 +86,7 @@ export function drawCollectionOps(prng: Prng, { nodes, durationMs, bias }: Colle
           deed,
           name: `f${prng.below(namesMax)}`,
           choice: prng.below(1000),
-          // What goes with many others is known to who looked.
+          // A bulk removal reads first, so that the oracle knows which elements it removed.
           looks: prng.chance(0.6) || deed === 'clear' || (family === 'stream' && deed === 'remove'),
           ttlMs: deed === 'expire' ? prng.between(1, 1500) : 0,
         },
@@ -96,7 +96,10 @@ export function drawCollectionOps(prng: Prng, { nodes, durationMs, bias }: Colle
   return ops;
 }
 
-/** Requests that add again, at any node and about when others change the same collection: mostly just after. */
+/**
+ * Generates re-adds at random nodes, close in time to other changes of the same collection (mostly just
+ * after).
+ */
 export function drawAgainOps(prng: Prng, ops: readonly PlanOp[], context: CollectionContext): PlanOp[] {
   const { nodes, durationMs, bias } = context;
   return ops.flatMap((op): PlanOp[] => {
@@ -112,7 +115,10 @@ export function drawAgainOps(prng: Prng, ops: readonly PlanOp[], context: Collec
   });
 }
 
-/** What a client asks for when all is healed. @param looks it is a transaction */
+/**
+ * Returns a read for the verification phase.
+ * @param looks whether to read in a transaction
+ */
 export function collectionRead(key: number, node: number, deed: 'read' | 'drain', looks: boolean): PlanOp {
   return {
     atMs: 0,

@@ -1,9 +1,9 @@
 /**
- * How simulated clients use collections: one key of each family, and small Redis commands.
+ * The Redis commands that simulated clients send to collections, with one key per data type.
  *
- * Each element names the request that added it first, and half of the changes look first, in the same transaction. So a client knows what it
- * replaced, took or saw, and the oracles (`oracles/collections.ts`, `linearizability/collections.ts`) need not know how collections
- * are kept.
+ * Each element names the request that first added it, and most changes first read the collection in the same
+ * transaction. A client therefore knows what it replaced, popped or saw, and the oracles
+ * (`oracles/collections.ts`, `linearizability/collections.ts`) need no knowledge of the representation.
  */
 
 import type { ByteString } from '../src/base/bytes.ts';
@@ -13,7 +13,7 @@ import type { Reply, Words } from './resp.ts';
 
 const group = 'g';
 
-/** What a request adds to a set, list or stream. A few are long. */
+/** Returns the element that a request adds to a set, list or stream. One in seven is long. */
 function elementText(id: number): string {
   return `v${id}.${'.'.repeat(id % 7 === 0 ? 200 : 0)}`;
 }
@@ -33,10 +33,10 @@ const sizes: Readonly<Record<Family, string>> = {
   stream: 'XLEN',
 };
 
-/** A request that is sent. What it adds is named by its id. */
+/** A collection request. Its id names the element that it adds. */
 type CollectionOp = Pick<OpRecord, 'id' | 'key' | 'target' | 'collection'>;
 
-/** Name and arguments, the key left out. */
+/** Returns the command name and arguments, without the key. */
 function wordsOf(family: Family, { id, target, collection }: CollectionOp): string[] {
   const { deed, name, ttlMs } = collection!;
   if (deed === 'read') return [sizes[family]];
@@ -59,7 +59,10 @@ function wordsOf(family: Family, { id, target, collection }: CollectionOp): stri
   return words[family][deed]!;
 }
 
-/** The commands of a request: one that reads everything, if it does, and last the one whose reply is the result. */
+/**
+ * Returns the commands of a request: an optional read of the whole collection, then the operation. The last
+ * reply is the result.
+ */
 export function collectionCommands(
   key: ByteString,
   op: CollectionOp,
@@ -79,17 +82,17 @@ function commandsOf(key: ByteString, family: Family, op: CollectionOp): string[]
   const most = deed === 'take' ? GIVEN_MOST : 1000;
   const read = ['XREADGROUP', 'GROUP', group, 'c', 'COUNT', String(most), 'STREAMS', key, '>'];
   const claim = ['XAUTOCLAIM', key, group, 'c', '0', '0', 'COUNT', '1000'];
-  // Whatever was delivered once waits there, for nobody acknowledges it.
+  // Entries are never acknowledged, so XAUTOCLAIM returns every entry that was ever delivered.
   return deed === 'take' ? [...look, create, read] : [...look, create, read, claim];
 }
 
-/** All texts and numbers in a reply, one after the other. */
+/** Flattens a reply into strings. */
 function textsOf(reply: Reply | undefined): string[] {
   if (reply === undefined || reply === null) return [];
   return Array.isArray(reply) ? reply.flatMap(textsOf) : [String(reply)];
 }
 
-/** Elements in the reply of a command that looks, or gives what it took. */
+/** Parses the elements in the reply to a read or pop. */
 function elementsIn(family: Family, reply: Reply | undefined): Element[] {
   const texts = textsOf(reply);
   if (family === 'hash' || family === 'sorted') {
@@ -99,11 +102,11 @@ function elementsIn(family: Family, reply: Reply | undefined): Element[] {
       return { name, id: family === 'hash' ? idIn(text) : Number(text) };
     });
   }
-  // Of a stream: ids, and a field for each.
+  // Stream replies also contain entry ids and field names, which are skipped.
   return texts.map(idIn).flatMap((id) => (id === 0 ? [] : { name: '', id }));
 }
 
-/** What the replies to `collectionCommands` tell the client. */
+/** Interprets the replies to `collectionCommands`. */
 export function toldOf({ key, collection }: CollectionOp, replies: readonly Reply[]): Told {
   const family = familyOf(key);
   const { deed, looks: isLooking } = collection!;

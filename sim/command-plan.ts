@@ -1,9 +1,12 @@
-/** How the clients of ordinary plans vary their commands: deletes, expiry, keys of one slot, explicit policies, pipelines. */
+/**
+ * Variations of the commands in ordinary plans: deletes, expiry, multi-key commands, explicit policies and
+ * pipelines.
+ */
 
 import type { Prng } from '../src/base/prng.ts';
 import type { Plan, PlanOp } from './plan-types.ts';
 
-/** Requests in time order. The sort is stable, so a pipeline keeps its order. */
+/** Sorts requests by time. The sort is stable, so a pipeline keeps its order. */
 export function inTimeOrder(ops: readonly PlanOp[]): PlanOp[] {
   return ops.toSorted((a, b) => a.atMs - b.atMs);
 }
@@ -17,7 +20,10 @@ export function withDels(prng: Prng, plan: Plan): Plan {
   return { ...plan, ops };
 }
 
-/** Gives some writes a time to live. Twins cannot expire, and neither can keys of SETNX: its result would depend on a clock. */
+/**
+ * Gives some writes a TTL. Twin keys never expire, nor do keys used with SETNX, whose result would then
+ * depend on a clock.
+ */
 export function withExpiry(prng: Prng, plan: Plan): Plan {
   const tried = new Set(plan.ops.flatMap(({ kind, key }) => (kind === 'setnx' ? key : [])));
   const ops = plan.ops.map((op): PlanOp => {
@@ -27,7 +33,10 @@ export function withExpiry(prng: Prng, plan: Plan): Plan {
   return { ...plan, ops };
 }
 
-/** Requests at the pace of the network, so that many overlap: a torn read needs a write that is half done. */
+/**
+ * Generates requests about one network delay apart, so that many overlap: a torn read needs a partly applied
+ * write.
+ */
 function drawBurst(
   prng: Prng,
   plan: Plan,
@@ -43,16 +52,16 @@ function drawBurst(
   }));
 }
 
-/** Gives half of the registers a twin in their slot, which every write and read then names too. */
+/** Gives half of the registers a twin key in the same slot. Every read and write then uses both keys. */
 export function withTwins(prng: Prng, plan: Plan): Plan {
   const twinned = Math.ceil(plan.keys / 2);
-  // A write of one key delays the reads of that key alone, so that a write of both can come between them.
+  // A write of one key delays only that key's reads, so a write of both keys can land between the two reads.
   const kinds = ['write', 'touch', 'read', 'read'] as const;
   const burst = drawBurst(prng, plan, 100, () => ({ kind: prng.pick(kinds), key: 0 }));
   const ops = [...plan.ops, ...burst].map((op): PlanOp => {
     if (op.key >= twinned) return op;
     if (op.kind === 'write') return { ...op, command: prng.pick(['MSET', 'MULTI'] as const) };
-    // Some read each key with GET.
+    // Some reads use one GET per key.
     if (op.kind !== 'read' || prng.chance(0.15)) return op;
     if (prng.chance(0.1)) return { ...op, kind: 'exists' };
     return { ...op, command: prng.chance(0.8) ? 'MGET' : 'MULTI' };
@@ -70,7 +79,10 @@ export function withToken(prng: Prng, plan: Plan): Plan {
   return { ...plan, ops: inTimeOrder([{ atMs: 0, node: 0, kind: 'place', key: 0 }, ...plan.ops, ...burst]) };
 }
 
-/** Lets some requests name the plan's policy themselves. The promises stay the same; the path through the dispatcher differs. */
+/**
+ * Makes some requests specify the plan's policy explicitly. The guarantees are the same, but the path through
+ * the dispatcher differs.
+ */
 export function withNamedPolicies(prng: Prng, plan: Plan): Plan {
   const share = prng.pick([0.2, 0.8]);
   return { ...plan, ops: plan.ops.map((op) => (prng.chance(share) ? { ...op, namesPolicy: true } : op)) };
@@ -78,12 +90,15 @@ export function withNamedPolicies(prng: Prng, plan: Plan): Plan {
 
 const pipelineMax = 4;
 
-/** Appends some requests to the pipeline of the last request on their key, so that the dispatcher can run them as one program. */
+/**
+ * Appends some requests to the pipeline of the previous request on their key, so that the dispatcher can run
+ * them as one transaction.
+ */
 export function withPipelines(prng: Prng, plan: Plan): Plan {
   const share = prng.pick([0.2, 0.5]);
   const open = new Map<number, { readonly first: PlanOp; length: number }>();
   const ops = plan.ops.map((op) => {
-    // A `delete` is no command, and a flush has no key.
+    // A `delete` is not a Redis command, and a flush has no key.
     if (op.kind === 'delete' || op.kind === 'flush') return op;
     const pipeline = open.get(op.key);
     if (pipeline !== undefined && pipeline.length < pipelineMax && prng.chance(share)) {

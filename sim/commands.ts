@@ -17,18 +17,18 @@ export type Observation = Partial<Pick<OpRecord, 'seen' | 'seenAll' | 'reply' | 
 
 export interface Request {
   readonly commands: readonly Words[];
-  /** The commands stand between MULTI and EXEC. */
+  /** True if the commands are wrapped in MULTI and EXEC. */
   readonly isTransaction?: boolean;
   /** @param replies one for each command */
   observe?(replies: readonly Reply[]): Observation;
 }
 
-/** A renewed key outlives every run, milliseconds. */
+/** TTL of a renewed key in milliseconds; longer than any run. */
 const renewedMs = 7 * 86_400_000;
 
 /**
- * The commands of a request.
- * @param context the causal context with which it writes, if its client has one
+ * Returns the commands of a request.
+ * @param context the causal context to write with, if the client has one
  */
 export function requestOf(plan: Plan, op: PlanOp, record: OpRecord, context: string | undefined): Request {
   const key = keyOf(op.kind, op.key);
@@ -66,18 +66,19 @@ export function requestOf(plan: Plan, op: PlanOp, record: OpRecord, context: str
 }
 
 /**
- * How many node requests a command may make one after the other, each with its own deadline. A read of a large collection asks
- * the replicas and then the coordinator. A snapshot whose program fails makes up to four double collects (src/commands/core/snapshot.ts).
+ * Returns how many sequential node requests a command may make, each with its own deadline. A read of a large
+ * collection queries the replicas and then the coordinator. A snapshot whose transaction fails makes up to
+ * four double collects (src/commands/core/snapshot.ts).
  */
 export function deadlinesOf({ kind, command, collection }: PlanOp): number {
   if (kind === 'exists' || command === 'MGET') return 10;
-  // With nothing to add again, a client reads.
+  // A client that has nothing to re-add reads instead.
   const readsCollection =
     collection?.looks === false && (collection.deed === 'read' || collection.deed === 'again');
   return readsCollection ? 2 : 1;
 }
 
-/** The request whose value this is; 0 for no value, and -1 for one that no request wrote. */
+/** Returns the id of the request that wrote a value: 0 for nil, and -1 if no request wrote it. */
 function seenIn(reply: Reply | undefined): number {
   return reply === null ? 0 : idIn(String(reply)) || -1;
 }
@@ -120,10 +121,16 @@ function observeVersions([reply]: readonly Reply[]): Observation {
   return { context, seenAll: values.map(seenIn).sort((a, b) => a - b) };
 }
 
-/** The twin's copy of a value. The witness does not recognize it, so each request still has one timestamp. */
+/**
+ * Returns the value for the twin key. The witness does not recognize it, so each request still has one
+ * timestamp.
+ */
 const copyOf = (value: Reply | undefined): string | null => (value === null ? null : `copy of ${value}`);
 
-/** A register that is always written together with its twin: readers must find both keys equal. */
+/**
+ * Builds a request on a register that is always written together with its twin. Readers must find both keys
+ * equal.
+ */
 function twinsRequest({ kind, command }: PlanOp, key: string, value: string): Request {
   const twin = twinOf(key);
   const pairs = [key, value, twin, copyOf(value)!];
@@ -163,7 +170,10 @@ function counterRequest({ kind }: PlanOp, keys: readonly string[]): Request {
   };
 }
 
-/** A token is one value that moves between two keys of a slot. `seen` is its place, 1 or 2; 0 for nowhere. */
+/**
+ * A token is one value that moves between two keys of a slot. `seen` is the key that holds it (1 or 2), or 0
+ * if neither does.
+ */
 function tokenRequest({ kind, command, to }: PlanOp, first: string, second: string): Request {
   if (kind === 'place') {
     const commands = [
@@ -184,11 +194,13 @@ function tokenRequest({ kind, command, to }: PlanOp, first: string, second: stri
   });
   if (command === 'MGET')
     return { commands: [['MGET', first, second]], observe: ([values]) => observePlaces(values as Reply[]) };
-  // Only at rest do two separate reads see one state.
+  // Two separate reads see the same state only when the cluster is idle.
   return { commands: [first, second].map((key) => ['GET', key]), observe: observePlaces };
 }
 
-/** A session is a key with a short time to live, which its client may renew. `reply` is 1 if it was renewed, or is there. */
+/**
+ * A session is a key with a short TTL that its client may renew. `reply` is 1 if it was renewed or exists.
+ */
 function sessionRequest({ kind, command, ttlMs }: PlanOp, key: string): Request {
   const observe = ([reply]: readonly Reply[]): Observation => ({
     reply: reply === null || reply === 0 ? 0 : 1,
@@ -201,8 +213,9 @@ function sessionRequest({ kind, command, ttlMs }: PlanOp, key: string): Request 
 }
 
 /**
- * The commands as they are sent: with MULTI and EXEC, and with the policy that the request names. DURE.WITH cannot stand in a
- * transaction, and uses the node's deadline; there the connection's policy is set instead.
+ * Returns the commands to send, adding MULTI, EXEC and the explicit policy. DURE.WITH is not allowed in a
+ * transaction and uses the node's default deadline, so transactions and requests with their own deadline set
+ * the connection's policy instead.
  */
 export function wireCommands(request: Request, policy: Policy | undefined, hasDeadline: boolean): Words[] {
   const commands = request.isTransaction ? [['MULTI'], ...request.commands, ['EXEC']] : [...request.commands];
@@ -213,11 +226,12 @@ export function wireCommands(request: Request, policy: Policy | undefined, hasDe
   return commands.map((command) => ['DURE.WITH', ...words, 'DO', ...command]);
 }
 
-/** Errors that are the answer to a command, and no failure. */
+/** Error replies that are expected results rather than failures. */
 const answers = /^(BUSYGROUP |ERR no such key)/;
 
 /**
- * What the replies to `wireCommands` mean: an observation, or an error. A transaction that failed in part has an unknown outcome.
+ * Interprets the replies to `wireCommands` as an observation or an error. A partly failed transaction has an
+ * unknown outcome.
  */
 export function resultOf(request: Request, wireReplies: readonly Reply[]): Observation | ErrorReply {
   const last = wireReplies.at(-1)!;
@@ -233,5 +247,5 @@ export function resultOf(request: Request, wireReplies: readonly Reply[]): Obser
   return isExecuted && replies.some(mayHaveWritten) ? new ErrorReply('UNKNOWN', error.text) : error;
 }
 
-/** Commands that write, and that other commands follow in a transaction. */
+/** Write commands that may be followed by others in a transaction. */
 const writes: ReadonlySet<string> = new Set(['SET', 'DEL', 'INCR', 'XREADGROUP']);

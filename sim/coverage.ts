@@ -1,11 +1,13 @@
 /**
- * Coverage: how many of the keys that a promise applies to its oracle judged, and how many it skipped.
+ * Coverage: how many of the applicable keys each oracle checked, and how many it skipped.
  *
- * An oracle skips a key whose history it cannot decide, and a skipped key passes silently. A sweep therefore reports the shares,
- * and fails if an oracle judges too few.
+ * An oracle skips a key whose history it cannot decide, and a skipped key passes silently. A sweep therefore
+ * reports the shares, and fails if an oracle checks too few keys.
  */
 
-/** For each oracle, the least share of a run's keys that it must judge, averaged over the runs to which it applies. */
+/**
+ * The minimum share of a run's keys that each oracle must check, averaged over the runs to which it applies.
+ */
 export const SHARES_MIN = {
   linearizable: 0.8,
   snapshots: 0.8,
@@ -29,7 +31,7 @@ export type KeyCounts = Partial<Record<CoveredOracle, { judged: number; skipped:
 export class Coverage {
   readonly counts: KeyCounts = {};
 
-  /** Counts keys as judged or as skipped. A key of which only a part of the history was judged counts as skipped. */
+  /** Counts keys as checked or skipped. A key whose history was only partly checked counts as skipped. */
   count(oracle: CoveredOracle, isJudged: boolean, keys = 1): void {
     if (keys === 0) return;
     this.counts[oracle] ??= { judged: 0, skipped: 0 };
@@ -37,7 +39,7 @@ export class Coverage {
   }
 }
 
-/** The probability that a sweep fails although an oracle's true share meets its minimum is at most this. */
+/** Upper bound on the probability that a sweep fails although an oracle's true share meets its minimum. */
 const falseAlarmChance = 1e-6;
 
 /** Each oracle applies to more than one ordinary plan in twenty, so in a sweep of this length it must have applied. */
@@ -61,7 +63,7 @@ export class SweepCoverage {
     }
   }
 
-  /** A table with one line for each oracle. */
+  /** Formats a table with one line per oracle. */
   lines(): string[] {
     const line = ([name, ...cells]: readonly (string | number)[]): string =>
       String(name).padEnd(13) + cells.map((cell) => String(cell).padStart(14)).join('');
@@ -73,10 +75,10 @@ export class SweepCoverage {
   }
 
   /**
-   * The oracles that judge too little, as sentences.
+   * Returns a message for each oracle that checked too few keys.
    *
-   * Runs are independent, but the keys of one run are not. So the sample is the share of each run, and Hoeffding's inequality
-   * gives the margin by which the mean of a small sample may fall short.
+   * Runs are independent, but the keys of one run are not. Each run's share is therefore one sample, and
+   * Hoeffding's inequality gives the margin by which the mean of a small sample may fall short.
    */
   shortfalls(): string[] {
     return [...this.#totals].flatMap(([oracle, { runs, shares }]) => {

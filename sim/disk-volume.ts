@@ -1,14 +1,14 @@
 /**
- * The simulated volume: files that behave as badly as real disks may.
+ * A simulated volume whose files fail in the ways that real disks can.
  *
- * `SimVolume` is the disk and outlives processes; `open` gives a process its disk port on it. Each file has two contents: what
- * reads see, and what a power loss leaves. A write changes the first; sectors of 512 bytes reach the second when they are
- * synced, or earlier, by chance and in any order, as a system writes them back. After a power loss each sector that was not
- * synced is old or new, or torn; where the file had grown there may be zeros, or what the disk held there before: a piece of
- * another file. The names of new and removed files are as uncertain until they are synced.
+ * `SimVolume` outlives processes; `open` returns a process's disk port. Each file has two contents: the
+ * visible one that reads see, and the durable one that survives a power loss. A write changes the visible
+ * content. Its 512-byte sectors become durable on fsync, or earlier through random write-back in any order.
+ * After a power loss, each unsynced sector is old, new or torn, and a grown file may contain zeros or stale
+ * data from another file. File creations and removals are equally uncertain until the directory is synced.
  *
- * A process that was killed or lost its power is not stopped: it goes on with files that nobody else sees, and its completions
- * never come. So a test can end a process in the middle of any operation: `onStep` is called before and after each takes effect.
+ * A killed process is not interrupted: it continues on private copies of the files, and its completions never
+ * run. A test can therefore kill a process in the middle of any operation, from `onStep`.
  */
 
 import { assert } from '../src/base/assert.ts';
@@ -18,16 +18,18 @@ import { Slab } from '../src/base/slab.ts';
 import type { Disk, DiskDone, DiskFile } from '../src/ports/disk.ts';
 import { type Micros, Schedule } from './schedule.ts';
 
-/** Runs completions of the process that holds the disk. */
+/** Runs a completion callback in the process that has the disk open. */
 export type Complete = (run: () => void) => void;
 
 export interface VolumeProfile {
-  /** Share of the writes that wait for the device; the others are done before the call returns. */
+  /** Fraction of writes that complete asynchronously; the others complete before the call returns. */
   readonly writeLaterShare: number;
-  /** Time of an operation that waits: at least, and added on average (exponential). */
+  /**
+   * Latency of an asynchronous operation: a minimum, plus an exponentially distributed delay with this mean.
+   */
   readonly delayMinUs: number;
   readonly delayMeanUs: number;
-  /** Share of the writes after which the system writes back some sectors on its own. */
+  /** Fraction of writes after which the OS writes back some dirty sectors. */
   readonly writeBackShare: number;
 }
 
@@ -41,15 +43,15 @@ export const VOLUME_PROFILE_CALM: VolumeProfile = {
 const sectorBytes = 512;
 const slab = new Slab();
 
-/** What is in a file, as its readers see it, and as a power loss would leave it. */
+/** A file's visible and durable contents. */
 class SimContent {
   bytes: Uint8Array = new Uint8Array(sectorBytes);
   size = 0;
   #durable: Uint8Array = new Uint8Array(sectorBytes);
   #durableSize = 0;
-  /** Sectors that were written and not synced since, with the number of their last write. */
+  /** Unsynced sectors, each with the sequence number of its last write. */
   readonly dirty: Map<number, number> = new Map();
-  /** Sectors the device cannot read any more. */
+  /** Unreadable sectors. */
   readonly broken: Set<number> = new Set();
   #writes = 0;
 
@@ -73,12 +75,12 @@ class SimContent {
     this.size = size;
   }
 
-  /** What a power loss leaves for sure. */
+  /** The content that is certain to survive a power loss. */
   get durable(): Uint8Array {
     return this.#durable.subarray(0, this.#durableSize);
   }
 
-  /** The file's end on the device; what is behind an earlier one is zeros. */
+  /** Sets the durable file size. Growth is zero-filled. */
   set durableSize(size: number) {
     if (size > this.#durable.length) {
       this.#durable = resized(this.durable, Math.max(size, 2 * this.#durable.length));
@@ -86,7 +88,7 @@ class SimContent {
     this.#durableSize = size;
   }
 
-  /** The system writes a sector back; with it the file's end moves as far as needed. */
+  /** Makes a sector durable, extending the durable size if needed. */
   writeBack(sector: number, bytes: Uint8Array): void {
     if (bytes.length === 0) return;
     const at = sector * sectorBytes;
@@ -94,7 +96,7 @@ class SimContent {
     this.#durable.set(bytes, at);
   }
 
-  /** The sectors that a sync makes durable, as they are now. */
+  /** Returns a snapshot of the sectors that an fsync would make durable. */
   dirtySectors(): DirtySector[] {
     const sectors: DirtySector[] = [];
     for (const [sector, write] of this.dirty) {
@@ -109,7 +111,7 @@ class SimContent {
     return this.bytes.slice(sector * sectorBytes, Math.min(this.size, (sector + 1) * sectorBytes));
   }
 
-  /** The same content for the next process. */
+  /** Returns a deep copy for the next process. */
   copy(): SimContent {
     const copy = new SimContent();
     copy.bytes = this.bytes.slice();
@@ -122,7 +124,7 @@ class SimContent {
     return copy;
   }
 
-  /** A file that is wholly on the disk. */
+  /** Creates a fully durable file. */
   static of(bytes: Uint8Array): SimContent {
     const content = new SimContent();
     content.bytes = bytes.slice();
@@ -142,7 +144,7 @@ class SimContent {
 
 interface DirtySector {
   readonly sector: number;
-  /** Number of its last write. */
+  /** Sequence number of the sector's last write. */
   readonly write: number;
   readonly bytes: Uint8Array;
 }
@@ -155,7 +157,7 @@ function resized(bytes: Uint8Array, length: number): Uint8Array {
 
 type Names = Map<string, SimContent>;
 
-/** A write that the device has not finished. */
+/** A write that the device has not completed. */
 interface WriteUnderWay {
   readonly content: SimContent;
   readonly at: number;
@@ -163,19 +165,19 @@ interface WriteUnderWay {
 }
 
 export class SimVolume {
-  /** Bytes of all files together; writes beyond it fail, after a part of them was stored. */
+  /** Capacity in bytes. A write that exceeds it is partly stored and then fails. */
   bytesMax: number = Number.POSITIVE_INFINITY;
-  /** The next syncs fail, this many. What they should have made durable is lost by the next power loss, or not. */
+  /** Number of upcoming fsyncs that fail. Their data may or may not survive the next power loss. */
   syncsFail = 0;
-  /** The next writes fail with an IO error, this many, after a part of them was stored. */
+  /** Number of upcoming writes that are partly stored and then fail with an I/O error. */
   writesFail = 0;
-  /** Delays are multiplied by this. */
+  /** Multiplier for all latencies. */
   slowFactor = 1;
-  /** Called before and after each operation takes effect; it may end the process. */
+  /** Called before and after each operation takes effect. It may kill the process. */
   onStep: (() => void) | undefined;
-  /** Syncs that were done. */
+  /** Number of fsyncs so far. */
   syncs = 0;
-  /** Raised whenever what can be read changes. */
+  /** Incremented whenever the visible content changes. */
   changes = 0;
   readonly schedule: Schedule;
   readonly prng: Prng;
@@ -190,14 +192,14 @@ export class SimVolume {
     this.profile = profile;
   }
 
-  /** The disk port of a new process; the one before it is killed. `complete` runs its completions. */
+  /** Kills the previous process and returns the disk port of a new one. `complete` runs its completions. */
   open(complete: Complete = (run) => run()): Disk {
     this.crash();
     this.#holder = new SimVolumeDisk(this, this.#names, complete);
     return this.#holder;
   }
 
-  /** The process is killed: of each write under way a first part is there, or nothing, or all. */
+  /** Kills the process. A random prefix of each in-flight write is stored. */
   crash(): void {
     const holder = this.#holder;
     if (holder === undefined) return;
@@ -217,8 +219,8 @@ export class SimVolume {
   }
 
   /**
-   * The power is gone, and comes back: what was not synced is there, or not, or in part.
-   * @param keptShare of the sectors that were not synced
+   * Simulates a power loss. Unsynced data may survive, be lost or be torn.
+   * @param keptShare probability that an unsynced sector survives
    */
   losePower(keptShare: number = this.prng.pick([0, 0.5, 0.9, 1])): void {
     this.crash();
@@ -232,7 +234,7 @@ export class SimVolume {
     this.#namesDurable = new Map(survivors);
   }
 
-  /** Flips a bit of a file, on the disk and for all readers. Nobody is told. */
+  /** Silently flips a bit in both the visible and the durable content of a file. */
   flip(name: string, bit: number): void {
     this.changes++;
     const content = this.#contentOf(name);
@@ -243,13 +245,13 @@ export class SimVolume {
     if (at < durable.length) durable[at]! ^= 1 << (bit & 7);
   }
 
-  /** The device cannot read this place any more. */
+  /** Makes the sector at this offset unreadable. */
   break(name: string, at: number): void {
     this.changes++;
     this.#contentOf(name).broken.add(Math.floor(at / sectorBytes));
   }
 
-  /** What is in the files, for tests: not a way for a process to read. */
+  /** Returns a copy of the visible files, for tests and snapshots. */
   files(): Map<string, Uint8Array> {
     return new Map([...this.#names].map(([name, { bytes, size }]) => [name, bytes.slice(0, size)]));
   }
@@ -262,7 +264,7 @@ export class SimVolume {
     this.#namesDurable = new Map(this.#names);
   }
 
-  /** Another volume that holds the same, as far as it can be read. */
+  /** Returns a new volume with the same visible content. */
   copy(): SimVolume {
     const copy = new SimVolume(new Schedule(), new Prng(1), VOLUME_PROFILE_CALM);
     copy.#names = new Map([...this.#names].map(([name, content]) => [name, content.copy()]));
@@ -273,14 +275,14 @@ export class SimVolume {
     return this.#names.size === 0;
   }
 
-  /** Bytes that can still be written. */
+  /** Remaining capacity in bytes. */
   get bytesFree(): number {
     let taken = 0;
     for (const { size } of this.#names.values()) taken += size;
     return Math.max(0, this.bytesMax - taken);
   }
 
-  /** These names are durable now. */
+  /** Records the directory entries that are now durable. */
   namesSynced(names: Names): void {
     this.#namesDurable = names;
   }
@@ -291,7 +293,9 @@ export class SimVolume {
     return content;
   }
 
-  /** What a power loss leaves of a file, when each sector that was not synced is kept with a chance of `keptShare`. */
+  /**
+   * Returns a file's content after a power loss. Each unsynced sector survives with probability `keptShare`.
+   */
   #survivor(content: SimContent, keptShare: number): Uint8Array {
     const { prng } = this;
     const { durable } = content;
@@ -314,7 +318,7 @@ export class SimVolume {
     return bytes;
   }
 
-  /** A sector as some file has it. */
+  /** Returns a random sector of a random file, as stale data. */
   #leftover(): Uint8Array {
     const content = this.prng.pick([...this.#names.values()]);
     return content.sector(this.prng.below(Math.ceil(content.size / sectorBytes) + 1));
@@ -331,7 +335,7 @@ class SimVolumeDisk implements Disk {
   readonly #complete: Complete;
   readonly #writes = new Set<WriteUnderWay>();
   #ended = false;
-  /** Syncs of names that began, and the latest of them that is done. */
+  /** Sequence numbers of the last directory fsync that started, and of the latest that completed. */
   #nameSyncs = 0;
   #nameSyncDone = 0;
 
@@ -372,7 +376,7 @@ class SimVolumeDisk implements Disk {
     const order = ++this.#nameSyncs;
     this.later(() => {
       if (this.syncFails()) return simulatedError('storage-failed', 'input/output error');
-      // One that began earlier and ends later takes nothing back.
+      // An fsync that started earlier but completes later must not undo a newer one.
       if (this.#ended || order < this.#nameSyncDone) return undefined;
       this.#nameSyncDone = order;
       this.volume.namesSynced(names);
@@ -380,7 +384,7 @@ class SimVolumeDisk implements Disk {
     }, done);
   }
 
-  /** Writes, at once or in a while. */
+  /** Performs a write, synchronously or after a delay. */
   write(write: WriteUnderWay, done: DiskDone): void {
     const { volume } = this;
     this.#writes.add(write);
@@ -399,7 +403,7 @@ class SimVolumeDisk implements Disk {
     }
   }
 
-  /** Does something after a while, then completes it; neither if the process ended. */
+  /** Runs an operation after a random delay. `done` is called only if the process is still alive. */
   later(run: () => CodedError | undefined, done: DiskDone): void {
     const { schedule, prng, profile, slowFactor } = this.volume;
     const delay: Micros = profile.delayMinUs - profile.delayMeanUs * Math.log(1 - prng.unit());
@@ -412,15 +416,15 @@ class SimVolumeDisk implements Disk {
     });
   }
 
-  /** Takes effect, unless the process ended before. */
+  /** Runs one step, calling `onStep` before and after it while the process is alive. */
   step(run: () => void): void {
     if (!this.#ended) this.volume.onStep?.();
-    // A process that ended goes on with files of its own.
+    // A killed process continues on its private copy of the files.
     run();
     if (!this.#ended) this.volume.onStep?.();
   }
 
-  /** What can be read changes, if the process is alive. */
+  /** Records a change of the visible content, if the process is alive. */
   changed(): void {
     if (!this.#ended) this.volume.changes++;
   }
@@ -434,7 +438,7 @@ class SimVolumeDisk implements Disk {
     return true;
   }
 
-  /** The process ended: what it was writing. */
+  /** Marks the process as killed and returns its in-flight writes. */
   end(): WriteUnderWay[] {
     this.#ended = true;
     return [...this.#writes];
@@ -510,7 +514,7 @@ class SimFile implements DiskFile {
       const fails = this.#disk.syncFails();
       if (!fails) content.durableSize = size;
       for (const { sector, write, bytes } of sectors) {
-        // After a failure the system takes sectors for clean that never reached the disk.
+        // After a failed fsync, the OS marks sectors clean even if they never reached the disk.
         if (!fails || prng.chance(0.5)) content.writeBack(sector, bytes);
         if (content.dirty.get(sector) === write) content.dirty.delete(sector);
       }

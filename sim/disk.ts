@@ -1,8 +1,10 @@
 /**
- * The disk of a simulated machine: a volume (`disk-volume.ts`) on which processes open the real storage engine.
+ * The disk of a simulated machine: a volume (`disk-volume.ts`) on which processes open the real storage
+ * engine.
  *
- * `SimDisk` outlives processes, and is where a plan's faults strike; `SimStorage` is the engine of one process. Oracles look at what
- * is stored through `entries`: what a process would find that opened the store now.
+ * `SimDisk` outlives processes and receives the plan's disk faults. `SimStorage` is the engine of one
+ * process. Oracles read the stored data through `entries`, which returns what a process would find if it
+ * opened the store now.
  */
 
 import { type ByteString, equalBytes } from '../src/base/bytes.ts';
@@ -15,17 +17,20 @@ import type { Durability, StorageWrite } from '../src/ports/storage.ts';
 import { type Complete, SimVolume, VOLUME_PROFILE_CALM, type VolumeProfile } from './disk-volume.ts';
 import type { Micros, Schedule } from './schedule.ts';
 
-/** How a disk behaves when nothing is wrong with it, and what the engine on it is told. */
+/** The fault-free behaviour of a disk, and the settings of its engine. */
 export interface DiskProfile extends VolumeProfile {
-  /** Length of a log of the engine: with short ones, a run sees files come and go. */
+  /** Size of a WAL file. Small files make a short run create and delete many. */
   readonly logBytes: number;
-  /** Between two ticks of the engine: what is not durable yet is synced then. */
+  /** Interval between the engine's ticks, each of which syncs pending writes. */
   readonly tickUs: Micros;
-  /** Whether the machine tells one boot from another: then it is known after a power loss that writes may be missing. Real ones do. */
+  /**
+   * Whether the machine has a boot id, as real ones do. With one, a node detects that a power loss may have
+   * lost writes.
+   */
   readonly tellsBoots: boolean;
 }
 
-/** An idle machine; scenarios use it. */
+/** The profile of an idle machine, used by scenarios. */
 export const DISK_PROFILE_CALM: DiskProfile = {
   ...VOLUME_PROFILE_CALM,
   writeLaterShare: 0,
@@ -34,36 +39,36 @@ export const DISK_PROFILE_CALM: DiskProfile = {
   tellsBoots: false,
 };
 
-/** What a disk held at a moment: its files. */
+/** A disk's files at one point in time. */
 export type DiskSnapshot = ReadonlyMap<string, Uint8Array>;
 
-/** What a process gives the engine it opens. */
+/** The process's services that the engine needs. */
 export interface StorageProcess {
-  /** Runs completions of the process (a frozen one keeps them). */
+  /** Runs a completion callback. A frozen process queues it. */
   readonly complete: Complete;
   readonly log: Log;
 }
 
-/** Work of the engine goes on after so long. */
+/** Delay before the engine's deferred work runs. */
 const laterUs = 100;
 const cacheBytes = 64 * 1024;
 const lossOfPower = 'the machine went down before the last writes were synced';
 
 export class SimDisk {
   readonly volume: SimVolume;
-  /** Called with every entry that is stored for good (unless the power goes before it is synced). */
+  /** Called for every entry that is stored. An unsynced entry may still be lost in a power loss. */
   onEntry: ((key: ByteString, value: Uint8Array | undefined) => void) | undefined;
-  /** What the machine knows to be lost, until the node has taken note of it. */
+  /** The reason for a detected data loss, until the node has recorded it. */
   loss: string | undefined = undefined;
-  /** Something was damaged: what a process has in memory may be gone on the disk. */
+  /** True if the disk was corrupted, so that data in the process's memory may be missing on disk. */
   isDamaged = false;
-  /** Writes were acknowledged that no sync may have covered. */
+  /** True if writes were acknowledged that may not be synced. */
   isAtWork = false;
   readonly #prng: Prng;
   readonly #profile: DiskProfile;
   #storage: SimStorage | undefined;
   #entries: ReadonlyMap<ByteString, Uint8Array> = new Map();
-  /** What the volume was when `#entries` was read. */
+  /** The value of `volume.changes` when `#entries` was read. */
   #entriesAt = -1;
 
   constructor(schedule: Schedule, prng: Prng, profile: DiskProfile) {
@@ -72,7 +77,11 @@ export class SimDisk {
     this.volume = new SimVolume(schedule, prng.fork(), profile);
   }
 
-  /** Opens the store for a process; the one before it is killed. One that is too damaged is replaced by an empty one. @throws CodedError */
+  /**
+   * Kills the previous process and opens the store for a new one. A store that is too damaged to open is
+   * wiped.
+   * @throws CodedError
+   */
   open(process: StorageProcess): SimStorage {
     try {
       return this.#open(process);
@@ -100,20 +109,23 @@ export class SimDisk {
       random: this.#prng,
       compression: RUN_LENGTHS,
       logBytes: this.#profile.logBytes,
-      // The nodes hold some thousand bytes: some become large stores.
+      // Nodes hold a few thousand bytes, so some stores exceed this threshold.
       largeBytes: this.#profile.logBytes / 2,
       blockCacheBytes: cacheBytes,
       rowCacheBytes: cacheBytes,
     };
   }
 
-  /** The process is gone; of what it was writing, any first part may be there. */
+  /** Kills the process. Any prefix of an in-flight write may be stored. */
   crash(): void {
     this.volume.crash();
     this.#ended();
   }
 
-  /** The power is gone: what is not synced may be lost too, in any order. @param torn some of it surely is */
+  /**
+   * Cuts the power. Unsynced writes may be lost, in any order.
+   * @param torn if true, each unsynced sector is lost with probability 0.5
+   */
   losePower(torn = false): void {
     this.volume.losePower(torn ? 0.5 : undefined);
     if (this.isAtWork && this.#profile.tellsBoots) this.loss = lossOfPower;
@@ -121,18 +133,18 @@ export class SimDisk {
     this.#ended();
   }
 
-  /** The disk is replaced by an empty one. */
+  /** Replaces the disk with an empty one. */
   wipe(): void {
     this.restore(new Map());
     this.isDamaged = false;
   }
 
-  /** A copy of what is stored, as a backup makes it. */
+  /** Copies the files, as a backup would. */
   snapshot(): DiskSnapshot {
     return this.volume.files();
   }
 
-  /** The disk is put back to an older state. */
+  /** Restores the disk from a snapshot. */
   restore(snapshot: DiskSnapshot): void {
     this.volume.restore(snapshot);
     this.loss = undefined;
@@ -140,14 +152,15 @@ export class SimDisk {
     this.#storage = undefined;
   }
 
-  /** Whether nothing more can be written. */
+  /** Makes the disk full, or lifts the limit. */
   set full(isFull: boolean) {
     this.volume.bytesMax = isFull ? 0 : Number.POSITIVE_INFINITY;
   }
 
   /**
-   * A row is stored with a flipped bit, as memory that is damaged does it. Nobody is told: a reader must notice.
-   * @returns false if nothing is stored there, it is just being written, or no process is there that still writes
+   * Silently rewrites a row with one bit flipped, as faulty memory would. Only the row's checksum can detect
+   * it.
+   * @returns false if the row is missing or being written, or if no process is accepting writes
    */
   rot(key: ByteString, bit: number): boolean {
     const value = this.peek(key);
@@ -160,7 +173,7 @@ export class SimDisk {
     return true;
   }
 
-  /** A bit flips, or a sector cannot be read any more, anywhere on the disk. */
+  /** Flips a bit or makes a sector unreadable, at a random place on the disk. */
   decay(random: Prng): void {
     const files = [...this.volume.files()].filter(([, { length }]) => length > 0);
     if (files.length === 0) return;
@@ -170,12 +183,12 @@ export class SimDisk {
     else this.volume.break(name, random.below(length));
   }
 
-  /** What is stored, for oracles: not a way for a node to read. */
+  /** Returns a stored value. For oracles only. */
   peek(key: ByteString): Uint8Array | undefined {
     return this.#read().get(key);
   }
 
-  /** All that is stored, for oracles. */
+  /** Returns all stored entries. For oracles only. */
   entries(): IterableIterator<[ByteString, Uint8Array]> {
     return this.#read().entries();
   }
@@ -189,7 +202,7 @@ export class SimDisk {
     return this.#entries;
   }
 
-  /** What a new process would find. */
+  /** Opens a copy of the volume and returns the entries that a new process would find. */
   look(): ReadonlyMap<ByteString, Uint8Array> {
     if (this.volume.isEmpty) return new Map();
     const turns: (() => void)[] = [];
@@ -197,20 +210,21 @@ export class SimDisk {
     const options = { ...this.#options, disk: this.volume.copy().open(), log: LOG_SILENT, later };
     try {
       const storage = new SimStorage(undefined, options);
-      // Damage is told once, on the next turn; then there is what is left.
+      // The engine reports damage once, in the next iteration. After that, the remaining entries are
+      // readable.
       for (;;) {
         const found = storage.all();
         if (found !== undefined) return found;
         turns.shift()!();
       }
     } catch (error) {
-      // A store that does not open.
+      // The store cannot be opened.
       if (error instanceof CodedError) return new Map();
       throw error;
     }
   }
 
-  /** A process ended: what it had not heard of may be stored or not. */
+  /** Reports the entries of unacknowledged batches that were stored before the process exited. */
   #ended(): void {
     const batches = this.#storage?.batches;
     this.#storage = undefined;
@@ -225,13 +239,13 @@ export class SimDisk {
 }
 
 export class SimStorage extends EngineStorage {
-  /** Called when a batch is handed in. */
+  /** Called when a batch is submitted. */
   onWrite: (() => void) | undefined;
   /** Called at each completion, for the trace. */
   onDone: ((entries: number, failed: boolean) => void) | undefined;
-  /** Batches that were handed in and are not done, in order; those that failed stay: a part of one may be stored all the same. */
+  /** Incomplete batches in submission order. Failed batches stay, because they may be partly stored. */
   readonly batches: Set<readonly StorageWrite[]> = new Set();
-  /** It takes no writes any more. */
+  /** True once the engine accepts no more writes. */
   isClosing = false;
   readonly #disk: SimDisk | undefined;
 
@@ -275,7 +289,7 @@ export class SimStorage extends EngineStorage {
     });
   }
 
-  /** Stores something that the process knows nothing of. */
+  /** Writes a batch without the node's knowledge. */
   store(batch: readonly StorageWrite[]): void {
     super.write(batch, 'interval', () => {});
   }
@@ -285,7 +299,7 @@ export class SimStorage extends EngineStorage {
     return false;
   }
 
-  /** All that is stored; undefined if the engine cannot say now. */
+  /** Returns all stored entries, or undefined if the engine cannot read them now. */
   all(): ReadonlyMap<ByteString, Uint8Array> | undefined {
     try {
       const entries = this.readRange({ from: '', to: '\xff\xff\xff', limit: 10_000 });
@@ -297,7 +311,7 @@ export class SimStorage extends EngineStorage {
   }
 }
 
-/** Packs runs of equal bytes, as values of simulated clients are padded: fast, and the same everywhere. */
+/** Run-length encoding: fast, deterministic, and effective on the padded values of simulated clients. */
 const RUN_LENGTHS: Compression = {
   pack(bytes) {
     const packed: number[] = [];

@@ -1,11 +1,11 @@
 /**
- * Faults: the catalogue of what goes wrong, and how a plan draws from it.
+ * The catalogue of faults, and how a plan draws from it.
  *
- * A run draws from few kinds of faults (swarm testing), and only such as the promises bear: a fault no promise bears
- * would prove nothing.
+ * Each run uses only a few kinds of faults (swarm testing), and only those that the guarantees tolerate; any
+ * other would prove nothing.
  *
- * Fewer than W machines of a run may be *forgetful*: their disks are replaced, put back to an older state,
- * or lose acknowledged batches with the power. Each acknowledged write is then on a disk of another.
+ * Fewer than W machines of a run may lose data, through a wiped or restored disk or a power loss. Every
+ * acknowledged write therefore survives on another disk.
  */
 
 import type { Prng } from '../src/base/prng.ts';
@@ -42,14 +42,15 @@ export const FAULT_KINDS = [
   'corrupt',
   'break',
   'half-open',
-  // Drawn only by `repair-plan.ts`. The node is isolated as soon as it stores a part of a collection; all processes are down.
+  // Drawn only by `repair-plan.ts`. `cut-in-repair` isolates the node as soon as it stores a part row;
+  // `outage` stops all processes.
   'cut-in-repair',
   'outage',
 ] as const;
 
 export type FaultKind = (typeof FAULT_KINDS)[number];
 
-/** One fault: it begins at `atMs` and, if it is a state, ends after `forMs`. */
+/** A fault. It starts at `atMs` and, unless it is instantaneous, ends after `forMs`. */
 export interface PlanFault {
   readonly atMs: number;
   readonly forMs: number;
@@ -58,15 +59,20 @@ export interface PlanFault {
   /** The other end of a link. */
   readonly peer: number;
   /**
-   * Strength, by kind: a factor of slowness (`slow`, `disk-slow`), microseconds an input takes
-   * (`slow-cpu`), milliseconds of delay, of skew, or since the copy of a restored disk was made; percent of
-   * frames dropped, doubled or reordered; frames to damage, bits to flip, places to damage, starts of a crash loop;
-   * milliseconds by which `node` restarts before the others (`outage`).
+   * The magnitude, by kind:
+   * - `slow`, `disk-slow`: slowdown factor
+   * - `slow-cpu`: microseconds per input
+   * - `delay`, `clock-jump`: milliseconds of delay or skew
+   * - `restore`: age of the snapshot in milliseconds
+   * - `drop`, `double`, `reorder`: percentage of frames
+   * - `corrupt`, `rot`, `decay`: number of frames, bits or places to damage
+   * - `crash-loop`: number of crashes
+   * - `outage`: milliseconds by which `node` restarts before the others
    */
   readonly amount: number;
 }
 
-/** What faults are drawn from. */
+/** Inputs of `drawFaults`. */
 export interface FaultsContext {
   readonly nodes: number;
   readonly n: number;
@@ -74,23 +80,23 @@ export interface FaultsContext {
   readonly strict: boolean;
   readonly durability: 'always' | 'interval';
   readonly durationMs: number;
-  /** Kinds to draw from, in place of a few of those allowed. */
+  /** The kinds to draw from. By default, a random subset of those allowed. */
   readonly kinds: readonly FaultKind[] | undefined;
-  /** How many faults, at least and at most. */
+  /** Minimum and maximum number of faults. */
   readonly count: readonly [number, number];
-  /** Clocks jump by seconds and hours. */
+  /** If true, clocks jump by seconds or hours. */
   readonly wildClocks: boolean | undefined;
 }
 
-/** Whether replicas of the plan must become equal by themselves, within the time of a recovery. */
+/** Returns true if anti-entropy runs often enough that replicas must converge during the recovery phase. */
 export function isMadeEqual(plan: { readonly upkeep: { readonly repairIntervalMs: number } }): boolean {
   return plan.upkeep.repairIntervalMs <= 2000;
 }
 
-/** No clock is further off in a plan without wild clocks, milliseconds. */
+/** Maximum skew in a plan without large clock jumps, in milliseconds. */
 const skewMaxMs = 200;
 
-/** Kinds of which a run has a few at most. */
+/** Probability that a run uses a given kind of fault. */
 const kindShare = 0.25;
 
 /** Kinds that need a plan built around them. */
@@ -102,7 +108,7 @@ export function drawFaults(prng: Prng, context: FaultsContext): PlanFault[] {
   if (kinds.length === 0) return [];
   const forgetful = drawForgetful(prng, context);
   const count = prng.between(context.count[0], context.count[1]);
-  // P6 holds whatever the clocks say; the other promises need clocks within the allowed offset.
+  // P6 does not depend on clocks; the other guarantees need clocks within the tolerated offset.
   const wild = context.strict && (context.wildClocks ?? prng.chance(0.15));
   const faults: PlanFault[] = [];
   for (let i = 0; i < count; i++) {
@@ -122,7 +128,7 @@ export function drawFaults(prng: Prng, context: FaultsContext): PlanFault[] {
   return faults.sort((a, b) => a.atMs - b.atMs);
 }
 
-/** The machines that may lose what they acknowledged: fewer than W. */
+/** Picks the machines that may lose acknowledged data: fewer than W. */
 function drawForgetful(prng: Prng, { nodes, w }: FaultsContext): number[] {
   const all = Array.from({ length: nodes }, (_, i) => i);
   const chosen: number[] = [];
@@ -132,21 +138,21 @@ function drawForgetful(prng: Prng, { nodes, w }: FaultsContext): number[] {
   return chosen;
 }
 
-/** Whether a fault of this kind makes a machine forget what it acknowledged. */
+/** Returns true if this kind of fault can make a machine lose acknowledged data. */
 export function isForgetful(kind: FaultKind, durability: 'always' | 'interval'): boolean {
   if (kind === 'power') return durability === 'interval';
-  // A node whose engine says that its log is torn cannot vouch for what it holds, whatever was lost.
+  // A node whose engine reports a torn WAL is not authoritative for its data, regardless of what was lost.
   return kind === 'torn' || kind === 'wipe' || kind === 'restore' || kind === 'decay';
 }
 
-/** Whether a promise bears faults of this kind. */
+/** Returns true if the guarantees tolerate this kind of fault. */
 export function isAllowed(kind: FaultKind, context: Pick<FaultsContext, 'n' | 'w' | 'durability'>): boolean {
   if (kind === 'rot' || kind === 'decay') return context.w > 1 && context.n > 1;
   return !isForgetful(kind, context.durability) || context.w > 1;
 }
 
 function drawDuration(prng: Prng, kind: FaultKind): number {
-  // Long enough to be taken for dead, and to come back with old messages.
+  // Long enough to be declared down, and to resume with stale messages.
   if (kind === 'freeze' && prng.chance(0.2)) return prng.between(2000, 4000);
   return prng.chance(0.3) ? prng.between(1, 60) : prng.between(50, 1500);
 }
@@ -184,20 +190,23 @@ function drawAmount(prng: Prng, kind: FaultKind, wild: boolean): number {
   }
 }
 
-/** Whether clocks are further off than nodes tolerate: keys may then expire early, and timestamps say little about real time. */
+/**
+ * Returns true if clocks exceed the tolerated offset. Keys may then expire early, and timestamps say little
+ * about real time.
+ */
 export function hasWildClocks(plan: { readonly faults: readonly PlanFault[] }): boolean {
   return plan.faults.some((fault) => fault.kind === 'clock-jump' && Math.abs(fault.amount) > skewMaxMs);
 }
 
 /**
- * The time of expiry up to which replicas may differ in whether they still hold a row's value. Wrong clocks that agree strip values
- * early (docs/internals/known-limitations.md).
+ * Returns the expiry time up to which replicas may differ in whether they still hold a row's value. Clocks
+ * that are wrong by the same amount strip values early (docs/internals/known-limitations.md).
  */
 export function expiredBy(plan: { readonly faults: readonly PlanFault[] }, wall: number): number {
   return hasWildClocks(plan) ? Number.POSITIVE_INFINITY : wall;
 }
 
-/** Whether a machine of the plan forgets what it acknowledged. */
+/** Returns true if any machine of the plan may lose acknowledged data. */
 export function hasForgetful(plan: {
   readonly faults: readonly PlanFault[];
   readonly durability: 'always' | 'interval';

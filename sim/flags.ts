@@ -1,6 +1,6 @@
 /**
- * What the simulator is told on its command line, checked: a number that is none would be a sweep over no seeds at all,
- * which never fails.
+ * Parses and validates the simulator's command line. Without validation, a malformed number would sweep zero
+ * seeds and always pass.
  */
 
 import { parseArgs } from 'node:util';
@@ -21,7 +21,7 @@ export const USAGE = `npm run sim -- [options]
 
 Exit code: 0 nothing failed; 1 a promise was broken; 2 the command line cannot be used.`;
 
-/** A command line that cannot be used. */
+/** An invalid command line. */
 export class UsageError extends Error {}
 
 const numbers = ['seed', 'seeds', 'from', 'workers', 'stride'] as const;

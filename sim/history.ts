@@ -1,8 +1,9 @@
 /**
- * The history: what clients asked and were told, in order; and the witness: what disks stored.
+ * The history records each client request and its reply, in order. The witness records what the disks stored.
  *
- * Each value that clients write is unique, so a value seen anywhere names the request it came from. The witness notes
- * at every disk which stamp each value was given. The oracles judge from these two and from the disks' last state.
+ * Every written value is unique, so a value found anywhere identifies its request. The witness observes every
+ * disk and records the timestamp of each value. The oracles work from the history, the witness and the final
+ * state of the disks.
  */
 
 import { type ByteString, byteString, bytesOf } from '../src/base/bytes.ts';
@@ -31,35 +32,39 @@ import type { CollectionRequest } from './collection-plan.ts';
 import type { OpKind } from './plan.ts';
 import type { Micros } from './schedule.ts';
 
-/** `pending`: not answered yet. Of a read that failed, `none`. */
+/** `pending` means not yet answered. A failed read has the outcome `none`. */
 export type OpOutcome = 'pending' | 'ok' | Outcome;
 
 /**
- * Which act of the run a request belongs to: the workload; after healing, reads that meet damaged rows and
- * may fail of them, probes whether requests succeed,
- * reads at R from every node, reads at R=N that repair, what groups of streams are to be given yet, reads at R=N after every
- * process was killed once more, and after wrong clocks a last write and read of each register.
+ * The phase of the run that a request belongs to. All but `work` follow the fault phase.
+ * - `work`: the workload
+ * - `meet`: reads that discover damaged rows, and may fail on them
+ * - `probe`: requests that test availability
+ * - `quorum`: reads at R from every node
+ * - `repair`: reads at R=N, which repair replicas
+ * - `drain`: reads of the remaining entries of stream consumer groups
+ * - `restart`: reads at R=N after all processes were killed again
+ * - `rewrite`: after wrong clocks, a final write and read of each register
  */
 export type Phase = 'work' | 'meet' | 'probe' | 'quorum' | 'repair' | 'drain' | 'restart' | 'rewrite';
 
-/** An element, and the request that added it. */
+/** A collection element, identified by the request that added it. */
 export interface Element {
-  /** A field, or a member with a score; else empty. */
+  /** The hash field or sorted-set member; empty for other types. */
   readonly name: string;
   readonly id: number;
 }
 
-/** What a client was told. */
+/** The result of a collection request, as its client saw it. */
 export interface Told {
-  /** All that was there before, in its order; undefined where it did not look. */
+  /** All elements before the operation, in order; undefined if the request did not read them. */
   readonly before: readonly Element[] | undefined;
-  /** What it took. */
+  /** The elements that were popped or delivered. */
   readonly given: readonly Element[];
-  /** What a change says of itself: how many were added or removed, or how many are there now; of a read, the size. */
+  /** The integer reply: the number of elements added or removed, or the size. */
   readonly count: number | undefined;
 }
 
-/** Elements in words. */
 export function elementsText(elements: readonly Element[]): string {
   return `[${elements.map(({ name, id }) => (name === '' ? `#${id}` : `${name}=#${id}`)).join(' ')}]`;
 }
@@ -73,14 +78,14 @@ export function toldText({ before, given, count }: Told): string {
   return parts.join(', ') || 'done';
 }
 
-/** One request, as its client saw it. Its `id` (from 1) is in the value it writes. */
+/** A request as its client saw it. Its `id` (from 1) is embedded in the value that it writes. */
 export interface OpRecord {
   readonly id: number;
   readonly kind: OpKind;
   readonly key: number;
   readonly node: number;
   readonly invokedAt: Micros;
-  /** Place among all invocations and returns of the run: an order without ties. */
+  /** Position in the total order of all invocations and returns of the run. */
   readonly invokeOrder: number;
   readonly phase: Phase;
   returnedAt: Micros;
@@ -88,43 +93,49 @@ export interface OpRecord {
   outcome: OpOutcome;
   /** The first word of the error reply, such as `TRYAGAIN`, if there was one. */
   code: string;
-  /** Of a read or GETDEL: the id in the value read; 0 for no such key. Of a token: its place. */
+  /** For a read or GETDEL, the id in the value, or 0 if the key is missing. For a token, its location. */
   seen: number;
-  /** A command or transaction on two keys of one slot found a state that no atomic write leaves. */
+  /** True if a command or transaction on two keys of one slot saw a state that no atomic write produces. */
   isTorn: boolean;
-  /** The deadlines that may pass before it is answered: its own, and those of the requests before it in its pipeline. */
+  /**
+   * Number of deadlines that may pass before the reply: its own, and those of earlier requests in its
+   * pipeline.
+   */
   readonly deadlines: number;
-  /** Of `versions`: the ids in all values it was given, upwards. */
+  /** For `versions`: the ids in all returned values, ascending. */
   seenAll: readonly number[];
-  /** Of a write under policy `siblings`: the ids in the values its context came with. */
+  /** For a write under policy `siblings`: the ids of the values that its context covers. */
   basis: readonly number[];
-  /** It was written under `last-write-wins` in a plan of siblings. */
+  /** True for a `last-write-wins` write in a plan with siblings. */
   readonly plain: boolean;
-  /** Of a value with an expiry: wall time, milliseconds; else 0. */
+  /** The value's expiry as wall time in milliseconds, or 0. */
   expireAt: number;
-  /** Of a request on a collection: what it asked for, whose element it was to remove or add again (0: nobody's), and what it was told. The `target` of a `rename` is its `to`. */
+  /**
+   * For a collection request: the operation, the id of the element to remove or re-add (0 for none), and the
+   * result. The `target` of a `rename` is its `to`.
+   */
   readonly collection: CollectionRequest | undefined;
   readonly target: number;
   told: Told | undefined;
-  /** Of an update: what it answered. */
+  /** The integer reply of an update. */
   reply: number;
-  /** Times `done` was called. */
+  /** Number of times `done` was called. */
   answers: number;
-  /** The node was frozen, or ended, while it was under way: deadlines mean nothing. */
+  /** True if the node froze or exited while the request was in flight, so its deadline does not apply. */
   disturbed: boolean;
 }
 
-/** The value a request writes. */
+/** Returns the value that a request writes. */
 export function requestText(id: number, padBytes: number): string {
   return `v${id}.${'.'.repeat(padBytes)}`;
 }
 
-/** `idOf` for text. */
+/** Like `idOf`, for a string. */
 export function idIn(text: string): number {
   return Number(/^v(\d+)\./.exec(text)?.[1] ?? 0);
 }
 
-/** The request a value came from; 0 if it is none of ours. */
+/** Returns the id of the request that wrote a value, or 0 if the value has another format. */
 export function idOf(bytes: Uint8Array, start: number): number {
   if (bytes[start] !== 0x76) return 0;
   let id = 0;
@@ -137,32 +148,38 @@ export function idOf(bytes: Uint8Array, start: number): number {
   return 0;
 }
 
-/** Hints lie under a prefix, the member they are for, a zero byte and their row key (`src/node/handoff/`). */
-/** Where a node keeps up to when all was flushed, and the same of each database, 0 first, if some were flushed further. */
+/**
+ * Storage keys of the global flush mark, and of the per-database flush marks (database 0 first), which exist
+ * only if some are later. A hint's key is `HINT_PREFIX`, the target member, a zero byte and the row key
+ * (`src/node/handoff/`).
+ */
 export const FLOOR_KEY: ByteString = `${META_PREFIX}floor`;
 export const FLOORS_KEY: ByteString = `${META_PREFIX}flushes`;
 export const HINT_PREFIX: ByteString = `${META_PREFIX}hint`;
 
-/** Stands at the disks. Of a row of siblings it looks at each of them, as if it lay there alone. */
+/** Observes every write to every disk. Each sibling of a row is treated as a row of its own. */
 export class Witness {
   /**
-   * Stamp each request's value was stored with: the latest, where a flush killed it before it was decided, and that of a row
-   * before those in redo records, which may have come to nothing before the request was carried out anew.
+   * The timestamp of each request's value. If a flush invalidated an uncommitted attempt, this is the latest
+   * one. A row takes precedence over a consensus record, which may have been abandoned before the request was
+   * retried.
    */
   readonly stamps: Map<number, Stamp> = new Map();
   /** Requests whose values were seen in rows. */
   readonly merged: Set<number> = new Set();
-  /** Requests whose elements clients added again. They may have many stamps, and `stamps` has the earliest. */
+  /**
+   * Requests whose elements were re-added. They may have many timestamps, and `stamps` holds the earliest.
+   */
   addedAgain: ReadonlySet<number> = new Set();
-  /** What is looked at lies in a redo record. */
+  /** True while the rows of a consensus record are being processed. */
   #isRecord = false;
-  /** Per row key: the greatest stamp of a row that may be dead (a tombstone, or one that expires). */
+  /** For each row key, the greatest timestamp of a tombstone or expiring row. */
   readonly deadMax: Map<RowKey, Stamp> = new Map();
-  /** Floors (stamps of flushes) stored on disks, each when it first was. */
+  /** Flush marks, each with the time when it was first stored on any disk. */
   readonly floors: { readonly at: Micros; readonly stamp: Stamp }[] = [];
-  /** What should never be: one dot for two rows, one request stamped twice. */
+  /** Invariant violations, such as one dot used for two rows. */
   readonly #oddities: string[] = [];
-  /** Stamps that requests were given before those in `stamps`, by request. */
+  /** For each request, its greatest timestamp before the one in `stamps`. */
   readonly #stampsBefore: Map<number, Stamp> = new Map();
   readonly #dots: Map<number, Map<number, string>> = new Map();
 
@@ -176,7 +193,7 @@ export class Witness {
     ];
   }
 
-  /** Takes note of an entry stored on a disk. */
+  /** Records an entry that was stored on a disk. */
   entry(now: Micros, key: string, value: Uint8Array | undefined): void {
     if (value === undefined) return;
     if (key.charCodeAt(0) !== 0xff) {
@@ -192,7 +209,7 @@ export class Witness {
     }
   }
 
-  /** A row, be it in its place or a hint for its owner. */
+  /** Records a row, whether stored directly or as a hint. */
   #noteRow(key: RowKey, value: Uint8Array): void {
     if (value.length < ROW_HEADER_BYTES) return;
     if (isSiblingsRow(value)) {
@@ -213,14 +230,14 @@ export class Witness {
     const { siblings, register } = versionsOfRow(row);
     const { value } = register ?? {};
     const plain = register !== undefined && value !== undefined ? [{ event: register.event, value }] : [];
-    // A delete leaves no row of its own behind, only its dot: a dot of a value is never that of another.
+    // A delete leaves only its dot and no row, so only the dots of values are checked for reuse.
     for (const { event, name, value } of [...siblings, ...plain] as readonly Sibling<Version>[]) {
       if (name === undefined) this.#noteRow(key, encodeRow(key, value, event));
       else this.#noteNamed(key, name, event, value.value);
     }
   }
 
-  /** A value of a collection. A write may make many, all with its dot. */
+  /** Records a collection element. One write may create many, all with the same dot. */
   #noteNamed(key: RowKey, name: ByteString, event: WriteEvent, value: Uint8Array): void {
     const id = idOf(value, 0) || idOf(bytesOf(name), 1);
     const stamp = encodeStamp(event);
@@ -238,7 +255,8 @@ export class Witness {
     const isMerged = this.merged.has(id);
     if (!this.#isRecord) this.merged.add(id);
     if (this.addedAgain.has(id)) {
-      // What was added and removed in one round was never stored: then no stamp is that of the first add.
+      // An element that was added and removed in one update batch was never stored, so no timestamp belongs
+      // to its first add.
       if (known !== undefined && compareStamps(stamp, known) < 0) this.stamps.set(id, stamp.slice());
       return;
     }
@@ -251,15 +269,15 @@ export class Witness {
     if (order === 0 || this.#isRecord) return;
     const [earlier, later] = order < 0 ? [known, stamp.slice()] : [stamp.slice(), known];
     this.stamps.set(id, later);
-    // Of three or more stamps all but the last have to be dead.
+    // Of three or more timestamps, all but the last must be covered by a flush.
     const before = this.#stampsBefore.get(id);
     if (before === undefined || compareStamps(before, earlier) < 0) this.#stampsBefore.set(id, earlier);
   }
 
   #noteDot(key: string, row: Row): void {
-    // An expired row shrinks to a tombstone of the same dot: that is no second row.
+    // An expired row shrinks to a tombstone with the same dot, which is not a reuse.
     if (rowKind(row) === KIND_TOMBSTONE && row.length === ROW_HEADER_BYTES) return;
-    // Key and the header's checksum over key, stamp and value: equal only for the same row.
+    // The key plus the header's checksum (over key, timestamp and value) identifies the row.
     this.#noteMark(rowActor(row), rowCounter(row), key + byteString(row, 28, 32));
   }
 
@@ -276,7 +294,7 @@ export class Witness {
   }
 }
 
-/** A stamp a person can compare. */
+/** Formats a timestamp as hex, which sorts in timestamp order. */
 export function stampText(stamp: Stamp | undefined): string {
   if (stamp === undefined) return 'none';
   return Array.from(stamp, (byte) => byte.toString(16).padStart(2, '0')).join('');

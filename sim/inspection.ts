@@ -1,6 +1,4 @@
-/**
- * Inspection: what the disks of a cluster hold at a moment. For oracles: no node is asked.
- */
+/** Reads the current contents of a cluster's disks for the oracles, without sending requests to any node. */
 
 import { type ByteString, equalBytes, readU48 } from '../src/base/bytes.ts';
 import { Identity } from '../src/node/shared/identity.ts';
@@ -27,32 +25,38 @@ import type { Cluster, Machine } from './cluster.ts';
 import { FLOOR_KEY, FLOORS_KEY, HINT_PREFIX, stampText } from './history.ts';
 import { keyOf } from './keys.ts';
 
-/** A replica of a key, and what its disk holds. A damaged row counts as none. */
+/** One replica's stored row for a key. A damaged row counts as missing. */
 export interface ReplicaState {
   readonly node: string;
   readonly row: Row | undefined;
   readonly damaged: boolean;
 }
 
-/** A key at a moment. */
+/** The current stored state of a key. */
 export interface KeyState {
-  /** As clients call it. */
+  /** The key's name as clients see it. */
   readonly name: ByteString;
-  /** `other`: of a collection, or written together with another key. There may be several rows of one name. */
+  /**
+   * `other` is a row of a collection or of a key that is written together with another. Several rows may
+   * share one name.
+   */
   readonly kind: 'register' | 'counter' | 'other';
-  /** Its number; -1 for others. */
+  /** The key's number in the plan; -1 for `other`. */
   readonly key: number;
   readonly rowKey: RowKey;
   readonly replicas: readonly ReplicaState[];
-  /** All intact copies on any disk in any form, hints for others included, merged: the greatest, or all siblings. */
+  /** The merge of all intact copies on any disk, including hints: the newest row, or all siblings. */
   readonly copy: Row | undefined;
-  /** The greatest tombstone horizon of its partition on any disk: dead rows up to it may be gone. */
+  /**
+   * The greatest tombstone horizon of the key's partition on any disk. Dead rows up to it may have been
+   * collected.
+   */
   readonly horizonMs: number;
   /** The greatest timestamp offset on any disk. */
   readonly offsetMs: number;
 }
 
-/** What the disks hold of keys 0 to `keys`, as registers and as counters, and of whatever else lies there. */
+/** Returns the state of the first `keys` registers and counters, and of every other stored row. */
 export function inspectKeys(cluster: Cluster, table: Table, keys: number): KeyState[] {
   const copies = intactCopies(cluster, wantedKeys(keys));
   const offsetMs = Math.max(0, ...cluster.present.map(inspectOffset));
@@ -60,7 +64,7 @@ export function inspectKeys(cluster: Cluster, table: Table, keys: number): KeySt
   const inspect = (kind: KeyState['kind'], key: number, rowKey: RowKey): void => {
     const slot = rowKeySlot(rowKey);
     const replicas = table.preferenceList(slot).map((node) => {
-      // An owner that was lost for good, and is not removed yet, holds nothing.
+      // A replica that is permanently lost but not yet removed holds nothing.
       const row = cluster.present.find((machine) => machine.id === node)?.disk.peek(rowKey);
       const damaged = row !== undefined && !isRowIntact(rowKey, row);
       return { node, row: damaged ? undefined : row, damaged };
@@ -87,7 +91,10 @@ function wantedKeys(keys: number): RowKey[] {
   return kinds.flatMap((kind) => Array.from({ length: keys }, (_, key) => rowKeyOf(keyOf(kind, key))));
 }
 
-/** All intact copies of each row key on any disk, merged: under whatever storage key they are kept, or in a redo record. */
+/**
+ * Merges all intact copies of each row key on any disk, whether stored as a row, a hint or in a consensus
+ * record.
+ */
 function intactCopies(cluster: Cluster, rowKeys: readonly RowKey[]): Map<RowKey, Row> {
   const copies = new Map<RowKey, Row>();
   const add = (rowKey: RowKey | undefined, value: Row): void => {
@@ -114,27 +121,30 @@ function horizonOf(cluster: Cluster, partition: number): number {
   return Math.max(0, ...cluster.present.map((machine) => inspectHorizon(machine, partition)));
 }
 
-/** The timestamp offset on one disk, milliseconds. */
+/** Returns the timestamp offset on one disk, in milliseconds. */
 export function inspectOffset({ disk }: Machine): number {
   const identity = new Identity();
   identity.loadOffset({ get: (key) => disk.peek(key) });
   return identity.offset.ms;
 }
 
-/** The horizon of a partition on one disk, milliseconds. Its note is two times, the fence and the horizon. */
+/**
+ * Returns a partition's horizon on one disk, in milliseconds. The metadata record holds two times: the fence,
+ * then the horizon.
+ */
 export function inspectHorizon({ disk }: Machine, partition: number): number {
   const note = disk.peek(`${META_PREFIX}horizon${String.fromCharCode(partition >> 8, partition & 0xff)}`);
   return note !== undefined ? readU48(note, 6) : 0;
 }
 
-/** Hints on a disk, for whomever. */
+/** Counts the hints on a disk, for all targets. */
 export function inspectHints({ disk }: Machine): number {
   let count = 0;
   for (const [key] of disk.entries()) if (key.startsWith(HINT_PREFIX)) count++;
   return count;
 }
 
-/** Redo records on a disk whose rows may not lie among those of the replicas yet. */
+/** Counts the consensus records on a disk whose rows may not be applied on the replicas yet. */
 export function inspectRecords({ disk }: Machine): number {
   let count = 0;
   for (const [key, note] of disk.entries())
@@ -142,14 +152,17 @@ export function inspectRecords({ disk }: Machine): number {
   return count;
 }
 
-/** What each running node takes for the topology. */
+/** Returns each running node's view of the topology. */
 export function inspectTopologies(cluster: Cluster): { node: string; topology: Topology }[] {
   return cluster.present.flatMap(({ id, node }) =>
     node === undefined ? [] : [{ node: id, topology: node.topology }],
   );
 }
 
-/** Rows on the disks of nodes that own them by no table of the latest topology, as sentences. */
+/**
+ * Returns a message for each node that stores orphaned rows, which no table of the latest topology assigns to
+ * it.
+ */
 export function inspectStrays(cluster: Cluster): string[] {
   const { topology } = cluster;
   if (topology === undefined) return [];
@@ -162,8 +175,8 @@ export function inspectStrays(cluster: Cluster): string[] {
 }
 
 /**
- * Why the topology is not at rest, as sentences: a change is under way, a node does not know the latest epoch, or
- * one that is a member does not run.
+ * Returns the reasons why the topology is not stable, such as a change in progress, a node behind the latest
+ * epoch, or a member that is not running.
  */
 export function unsettledTopology(cluster: Cluster): string[] {
   const { topology } = cluster;
@@ -172,7 +185,7 @@ export function unsettledTopology(cluster: Cluster): string[] {
   const { epoch, phase, change } = topology;
   if (phase !== 'steady')
     ills.push(`the ${change?.kind} of ${change?.nodes.join(', ')} is in phase ${phase}`);
-  // The next pages take them out of the tables, by themselves.
+  // Later epochs remove them from the tables automatically.
   if (topology.ghosts.length > 0) ills.push(`the table still names ${topology.ghosts.join(', ')}`);
   for (const { id, node } of cluster.present) {
     if (node !== undefined && node.topology.epoch !== epoch)
@@ -186,23 +199,22 @@ export function unsettledTopology(cluster: Cluster): string[] {
   return [...ills, ...inspectStrays(cluster)];
 }
 
-/** The floor of the last flush on each disk. */
+/** Returns the latest flush mark on each disk. */
 export function inspectFloors(cluster: Cluster): { node: string; floor: Stamp }[] {
   return cluster.present.map(({ id, disk }) => ({ node: id, floor: floorOn(disk) }));
 }
 
-/** Up to when database 0, which has all keys of a run, was flushed. */
+/** Returns the flush mark of database 0, which holds all keys of a run. */
 export function floorOn(disk: { peek(key: ByteString): Uint8Array | undefined }): Stamp {
   const notes = [disk.peek(FLOOR_KEY), disk.peek(FLOORS_KEY)];
   return greatestFloor(notes.map((note) => ({ floor: note?.subarray(0, STAMP_BYTES) ?? STAMP_NONE })));
 }
 
-/** The greatest of them. */
 export function greatestFloor(floors: readonly { readonly floor: Stamp }[]): Stamp {
   return floors.reduce<Stamp>((a, { floor }) => (compareStamps(a, floor) > 0 ? a : floor), STAMP_NONE);
 }
 
-/** Whether a row counts as none: dead by a flush, or dead since before the horizon. */
+/** Returns true if a row counts as missing: it was flushed, or it died before the horizon. */
 export function isGone(
   row: Row,
   floor: Stamp,
@@ -215,8 +227,8 @@ export function isGone(
 }
 
 /**
- * How the replicas of a key differ at wall time `wall`, in words; undefined if they are equal.
- * @param damageAside a damaged row is no difference: nobody has read it yet, so nobody can know.
+ * Describes how the replicas of a key differ at wall time `wall`. Returns undefined if they are equal.
+ * @param ignoreDamage ignore damaged rows, which cannot be repaired until a read detects them
  */
 export function differenceOf(
   state: KeyState,
@@ -237,7 +249,10 @@ export function differenceOf(
   return `${state.name}: ${held.join(', ')}`;
 }
 
-/** Equal to the byte, or the same write and dead: an expired row shrinks to a tombstone in its own time. */
+/**
+ * Returns true if the rows are identical, or are the same write and dead: replicas shrink an expired row to a
+ * tombstone at different times.
+ */
 function equalRows(a: Row | undefined, b: Row | undefined, wall: number): boolean {
   if (a === undefined || b === undefined) return a === b;
   if (equalBytes(a, b)) return true;

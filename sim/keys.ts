@@ -4,7 +4,7 @@ import type { ByteString } from '../src/base/bytes.ts';
 import { familyOf } from './collection-plan.ts';
 import { isJudgedAsRegisters, type OpKind, type Plan } from './plan.ts';
 
-/** The key of a request. */
+/** Returns the key of a request. */
 export function keyOf(kind: OpKind, key: number): ByteString {
   switch (kind) {
     case 'collection':
@@ -25,7 +25,7 @@ export function keyOf(kind: OpKind, key: number): ByteString {
   }
 }
 
-/** A second key in the slot of the first. */
+/** Returns a second key in the same slot. */
 export function twinOf(key: ByteString): ByteString {
   return `{${key}}twin`;
 }

@@ -1,9 +1,9 @@
 /**
- * The simulator's command line.
- * `npm run sim -- --help` lists what it takes (`flags.ts`); planted bugs are hunted by test/sim/targeted-search.test.ts.
+ * The simulator's command line. `npm run sim -- --help` lists the options (`flags.ts`).
+ * test/sim/targeted-search.test.ts runs the targeted searches for mutants.
  *
- * The exit code is 1 if anything failed. This file and `sweep.ts` alone of `sim/` look at the real clock,
- * and only to show progress.
+ * The exit code is 1 if anything failed. In `sim/`, only this file and `sweep.ts` read the real clock, and
+ * only to show progress.
  */
 
 import { spawnSync } from 'node:child_process';
@@ -22,7 +22,7 @@ import { HUNTS, hunt, huntOf, runnerWithBug } from './targeted-search.ts';
 
 const flags = flagsOrEnd();
 
-/** The flags; where they cannot be used or help is asked for, the process ends here. */
+/** Parses the flags. Exits if they are invalid or ask for help. */
 function flagsOrEnd(): Flags {
   try {
     const read = readFlags(process.argv.slice(2));
@@ -36,7 +36,7 @@ function flagsOrEnd(): Flags {
   }
 }
 
-// Whoever reads, `head` for one, has had enough.
+// Exit quietly if the reader, such as `head`, closes the pipe.
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   if (error.code !== 'EPIPE') throw error;
   process.exit(141);
@@ -46,7 +46,7 @@ const say = (text: string): void => {
   process.stdout.write(`${text}\n`);
 };
 
-/** How many seeds of a CI run are run again in a second process. */
+/** Number of seeds that a CI run repeats in a second process. */
 const repeatsInCi = 12;
 
 async function main(): Promise<number> {
@@ -72,10 +72,10 @@ function planOf(seed: number): Plan {
   return flags.churn ? drawPlan(seed, churnBias(seed)) : drawPlan(seed);
 }
 
-/** Carries out plans: by sound nodes, or by those with the bug that was asked for. */
+/** Runs a plan on the original code, or on the mutant given by `--bug`. */
 const run = flags.bug === undefined ? runPlan : await runnerWithBug(flags.bug);
 
-/** One plan: with its log on request, cut down on request. */
+/** Runs one plan, with tracing or shrinking if requested. */
 function single(plan: Plan, how: string): number {
   if (flags['print-plan']) process.stdout.write(writePlan(plan));
   if (flags.shrink) {
@@ -110,7 +110,7 @@ function describe(result: RunResult): string {
   );
 }
 
-/** The findings in plain words, and how to see them again. */
+/** Prints the findings and the commands that reproduce them. */
 function report(result: Pick<RunResult, 'findings'>, how: string): void {
   if (result.findings.length === 0) return;
   say(`FAILED ${how}`);
@@ -122,7 +122,7 @@ function report(result: Pick<RunResult, 'findings'>, how: string): void {
   say(`  shrink: ${again} --shrink`);
 }
 
-/** Runs plans in this process, or shares them among so many. */
+/** Runs a sweep in this process, or splits it among `workers` processes. */
 async function sweep(from: number, count: number, workers: number): Promise<SweepTally> {
   const tally = new SweepTally(report);
   if (workers <= 1) {
@@ -144,9 +144,12 @@ function outcomeOf(seed: number): SeedOutcome {
   return { seed, hash, events, findings, coverage };
 }
 
-/** A worker's share of a sweep: one outcome a line, which leaves the process before the next run begins. */
+/**
+ * Runs a worker's share of a sweep. Prints one outcome per line, and yields so that it is written out before
+ * the next run.
+ */
 async function work(seeds: readonly number[]): Promise<number> {
-  // Faults make errors by the thousand. Where one was made shows when its seed is run alone.
+  // Faults create thousands of errors. To see their stack traces, run the seed alone.
   Error.stackTraceLimit = 0;
   for (const seed of seeds) {
     say(JSON.stringify(outcomeOf(seed)));
@@ -155,7 +158,7 @@ async function work(seeds: readonly number[]): Promise<number> {
   return 0;
 }
 
-/** Prints one hash a line: what a second process is asked for. */
+/** Prints one trace hash per line, for the parent's determinism check. */
 function hashes(seeds: readonly number[]): number {
   for (const seed of seeds) say(run(planOf(seed)).hash);
   return 0;
@@ -180,7 +183,7 @@ function hashesOfChild(from: number, count: number): string[] {
   return child.stdout.trim().split('\n');
 }
 
-/** Hunts all planted bugs that have plans. Returns how many got away or raised a false alarm. */
+/** Runs every targeted search. Returns the number that missed their mutant or had a false positive. */
 async function huntAll(): Promise<number> {
   let failed = 0;
   for (const one of HUNTS) {

@@ -1,8 +1,8 @@
 /**
- * The nemesis: carries out a plan's faults, and at the end takes all of them back.
+ * The nemesis injects a plan's faults and finally heals them all.
  *
- * States (a cut, a slow link, a full disk) end after their time; ended processes are started again.
- * `healAll` is the moment after which the promises about convergence are checked.
+ * Lasting faults (a network partition, a slow link, a full disk) end after their duration, and killed
+ * processes are restarted. Convergence is checked after `healAll`.
  */
 
 import { Prng } from '../src/base/prng.ts';
@@ -15,14 +15,14 @@ import type { Plan } from './plan.ts';
 import type { Schedule } from './schedule.ts';
 import { EVENT, type Trace } from './trace.ts';
 
-/** After so long other members know how far a disk has come, milliseconds. */
+/** Time after which peers know how far a node's disk has progressed, in milliseconds. */
 const toldMs = 300;
 
 interface DiskCopy {
   readonly files: DiskSnapshot;
-  /** Of the disk, when the copy was made. */
+  /** The volume's change counter when the copy was made. */
   readonly changes: number;
-  /** Whether it lacks something that others know of. */
+  /** True if the copy lacks writes that peers know about. */
   isOutdated: boolean;
 }
 
@@ -56,7 +56,7 @@ export class Nemesis {
     });
   }
 
-  /** Takes everything back: links whole, disks well, clocks as they were, every process running. */
+  /** Heals all links and disks, resets the clocks to their initial skew, and starts every process. */
   healAll(): void {
     this.#over = true;
     this.#cluster.network.healAll();
@@ -66,11 +66,11 @@ export class Nemesis {
       this.#cluster.slowCpu(machine.index, 0);
       machine.clock.setSkew(this.#plan.clocks[machine.index]!.skewMs);
       this.#cluster.thaw(machine.index);
-      // A node that saw its disk fail serves no more until it is started anew.
+      // A node whose disk failed serves nothing until it is restarted.
       if (this.#failed.has(machine.index)) this.#cluster.crash(machine.index);
       machine.disk.volume.syncsFail = 0;
       machine.disk.volume.writesFail = 0;
-      // Damage that nobody has met is a difference nobody can know of: it is met now, in what was read long ago too.
+      // Undetected damage cannot be repaired. Restart to empty the caches, then read every row.
       if (machine.disk.isDamaged) this.#cluster.crash(machine.index);
       this.#cluster.start(machine.index);
       if (machine.disk.isDamaged) machine.storage?.all();
@@ -85,7 +85,10 @@ export class Nemesis {
     if (undo) this.#later(fault, undo);
   }
 
-  /** Faults that end a process. Returns how to take the fault back, or undefined if it is not of this kind. */
+  /**
+   * Injects a fault that kills or stops a process. Returns a function that undoes it, or undefined for other
+   * kinds.
+   */
   #applyToProcess(fault: PlanFault): (() => void) | undefined {
     const cluster = this.#cluster;
     const { node } = fault;
@@ -123,7 +126,7 @@ export class Nemesis {
     return () => cluster.start(node);
   }
 
-  /** Faults of a machine and its disk, likewise. */
+  /** Like `#applyToProcess`, for faults of a machine or its disk. */
   #applyToMachine(fault: PlanFault): (() => void) | undefined {
     const cluster = this.#cluster;
     const { node } = fault;
@@ -162,7 +165,7 @@ export class Nemesis {
     }
   }
 
-  /** Faults of a link or of several. Returns how to take the fault back, if that is to be done here. */
+  /** Injects a network fault. Returns a function that undoes it, unless the fault ends by itself. */
   #applyToLink(fault: PlanFault): (() => void) | undefined {
     const { network } = this.#cluster;
     const { node, peer } = fault;
@@ -205,7 +208,7 @@ export class Nemesis {
     return () => network.trouble(node, peer, end);
   }
 
-  /** A copy of the disk as it is `amount` milliseconds before it will be put back. */
+  /** Schedules a snapshot of the disk `amount` milliseconds before it is restored. */
   #copyDisk(fault: PlanFault, startMs: number): void {
     const { disk } = this.#cluster.machines[fault.node]!;
     const at = (beforeMs: number, run: () => void): void =>
@@ -221,8 +224,8 @@ export class Nemesis {
   }
 
   /**
-   * Puts the older copy back. Where it lacks only the last moments, the process is just killed: nobody could notice such
-   * a loss, as the limits in docs/internals/lost-disks.md say.
+   * Restores the snapshot. If it lacks only the most recent writes, the process is just killed instead,
+   * because such a loss is undetectable (see the limits in docs/internals/lost-disks.md).
    */
   #restore(fault: PlanFault): void {
     const { files, isOutdated } = this.#copies.get(fault)!;
@@ -230,7 +233,9 @@ export class Nemesis {
     else this.#cluster.crash(fault.node);
   }
 
-  /** Ends the process so many times, with a short life in between. The last start is that of `#later`. */
+  /**
+   * Crashes the process `times` times, with short restarts in between. `#later` performs the final restart.
+   */
   #crashAgain(fault: PlanFault, times: number): void {
     const cluster = this.#cluster;
     cluster.crash(fault.node);
@@ -245,7 +250,7 @@ export class Nemesis {
     });
   }
 
-  /** Flips bits in rows of a disk, notes of the node excepted. */
+  /** Flips bits in stored rows, but not in the node's metadata. */
   #rot(fault: PlanFault): void {
     const { disk } = this.#cluster.machines[fault.node]!;
     const keys = [...disk.entries()].map(([key]) => key).filter((key) => isRowKey(key));
@@ -255,7 +260,10 @@ export class Nemesis {
     }
   }
 
-  /** An IO error, at a write or at a sync, ends the service of that process; somebody starts it anew. */
+  /**
+   * Injects an I/O error in a write or fsync, which stops the node from serving. Undoing the fault restarts
+   * the process.
+   */
   #failDisk(fault: PlanFault): () => void {
     const cluster = this.#cluster;
     const { volume } = cluster.machines[fault.node]!.disk;
@@ -297,7 +305,7 @@ export class Nemesis {
     });
   }
 
-  /** The directions a fault cuts. */
+  /** Returns the directed links that a fault blocks. */
   #directions(fault: PlanFault): (readonly [number, number])[] {
     const { node, peer } = fault;
     const all = this.#cluster.machines.map((machine) => machine.index);
@@ -309,7 +317,7 @@ export class Nemesis {
           .filter((other) => other !== node)
           .flatMap((other) => [[node, other] as const, [other, node] as const]);
       case 'split': {
-        // Two sides: the nodes from `node` on, half of them going round, and the rest.
+        // One side is half of the nodes, starting at `node` and wrapping around.
         const side = (index: number) => (index - node + all.length) % all.length < all.length / 2;
         return all.flatMap((a) => all.filter((b) => side(a) !== side(b)).map((b) => [a, b] as const));
       }

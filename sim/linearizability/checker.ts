@@ -1,34 +1,34 @@
 /**
- * Judges histories: one key at a time, and in words that a person can follow.
+ * Checks histories for linearizability one key at a time, and explains violations.
  *
- * A history of several keys is linearizable exactly if that of each key is (Herlihy and Wing, 1990), so
- * each is searched by itself: short time lines instead of one long one. A key whose search reached its
- * bound is *unknown*: it has not passed, and whoever asks must say so.
+ * A multi-key history is linearizable if and only if each key's history is (Herlihy and Wing, 1990), so each
+ * key is searched separately. If a search reaches its limit, the verdict is `unknown`, which the caller must
+ * not report as a pass.
  */
 
 import { type Held, heldText, type Model } from './model.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT, type SearchLimits, search } from './search.ts';
 
-/** How times are shown. */
+/** Formats a time for display. */
 export type TimeText = (time: number) => string;
 
-/** What is said of a history that takes too long to judge. */
+/** Prefix of the message for a search that reached its limit. */
 export const UNDECIDED = 'undecided after';
 
 export interface KeyVerdict<K> {
   readonly key: K;
   readonly verdict: 'linearizable' | 'violated' | 'unknown';
   readonly operations: number;
-  /** Configurations the search visited. */
+  /** Number of configurations that the search visited. */
   readonly configurations: number;
-  /** Why not, in lines; empty when linearizable. */
+  /** A multi-line explanation; empty if the history is linearizable. */
   readonly text: string;
 }
 
-/** Operations shown before the point where no order goes on, and beside it. */
+/** Maximum number of operations shown before the violation, and concurrent with it. */
 const linesMax = 8;
 
-/** Judges the history of one key. */
+/** Checks the history of one key. */
 export function judgeKey<K, S extends Held, A>(
   key: K,
   model: Model<S, A>,
@@ -44,7 +44,7 @@ export function judgeKey<K, S extends Held, A>(
   return { key, verdict, operations: operations.length, configurations, text };
 }
 
-/** Judges histories by key. */
+/** Checks the history of each key. */
 export function judgeKeys<K, S extends Held, A>(
   model: Model<S, A>,
   ofKey: ReadonlyMap<K, readonly Operation<A>[]>,
@@ -54,17 +54,18 @@ export function judgeKeys<K, S extends Held, A>(
   return [...ofKey].map(([key, operations]) => judgeKey(key, model, operations, limits, timeText));
 }
 
-/** A history cut where it ceases to be linearizable. */
+/** The point at which a history stops being linearizable. */
 interface Break {
-  /** Indices in an order that explains everything that returned before. */
+  /** Operation indices: a linearization of everything that returned earlier. */
   readonly order: readonly number[];
-  /** The operation whose return no order explains any more. */
+  /** The first operation whose return cannot be linearized. */
   readonly stuck: number;
 }
 
 /**
- * Finds the break. A history is cut at a return: what had not returned by then is lost, what had not been
- * called is not there. If a cut is violated so is every later one, so halving finds the first.
+ * Finds the first violation by binary search over prefixes of the history. A prefix ends at a return:
+ * operations still in flight count as lost, and later ones are omitted. If a prefix is not linearizable,
+ * neither is any longer one.
  */
 function breakOf<S extends Held, A>(
   model: Model<S, A>,
@@ -96,7 +97,7 @@ function breakOf<S extends Held, A>(
   return { order: cutAfter(good).order, stuck: returns[bad - 1]! };
 }
 
-/** The longest part that can be ordered, and what does not fit after it. */
+/** Describes the longest linearizable prefix and the operation that cannot follow it. */
 function explain<S extends Held, A>(
   model: Model<S, A>,
   operations: readonly Operation<A>[],

@@ -1,32 +1,34 @@
 /**
- * What a collection is supposed to be: a model for the search in `search.ts`. Its state is the elements, as text.
+ * The sequential specification of collections, as a model for `search.ts`. The state is the elements, encoded
+ * as a string.
  *
- * The entries of a stream remember whether a group was given them, so that of a linearizable stream each is given once.
+ * Stream entries record whether they were delivered to the consumer group, so a linearizable stream delivers
+ * each entry once.
  */
 
 import { type Deed, type Family, GIVEN_MOST, TRIMMED_TO } from '../collection-plan.ts';
 import { type Element, type Told, toldText } from '../history.ts';
 import type { Held, Model } from './model.ts';
 
-/** A request, and what its client was told; undefined when that was nothing. */
+/** A request and its result, which is undefined if the outcome is unknown. */
 export interface CollectionAction {
   readonly family: Family;
   readonly deed: Deed;
   readonly name: string;
-  /** What it adds. */
+  /** The id of the element to add. */
   readonly id: number;
-  /** Of a removal from a set or list: what goes. Of `again`: what it adds. */
+  /** The element to remove from a set or list, or to re-add (`again`). */
   readonly target: number;
   readonly told: Told | undefined;
 }
 
-/** Of an entry that a group was given. */
+/** Marks a stream entry that was delivered to the group. */
 const nameGiven = 'given';
 
 interface Outcome {
   readonly after: readonly Element[];
   readonly given: readonly Element[];
-  /** Undefined where the reply says something else. */
+  /** Undefined if the reply is not a count. */
   readonly count: number | undefined;
 }
 
@@ -44,7 +46,7 @@ function stateOf(elements: readonly Element[]): Held {
   return elements.length === 0 ? null : elements.map(({ name, id }) => `${name}:${id}`).join(' ');
 }
 
-/** In one order, where that of the elements says nothing. */
+/** Sorts the elements of unordered types into a canonical order. */
 function sorted(family: Family, elements: readonly Element[]): readonly Element[] {
   return family === 'list' || family === 'stream' ? elements : elements.toSorted((a, b) => a.id - b.id);
 }
@@ -82,7 +84,7 @@ function take(elements: readonly Element[], { family, deed, told }: CollectionAc
     const after = elements.map((one) => (given.includes(one) ? { ...one, name: nameGiven } : one));
     return { after, given, count: undefined };
   }
-  // Of a set anybody may be drawn.
+  // SPOP may return any member.
   const drawn = elements.findIndex(({ id }) => id === told?.given[0]?.id);
   const at = family === 'set' ? Math.max(0, drawn) : deed === 'take' ? 0 : elements.length - 1;
   return { after: elements.filter((_, i) => i !== at), given: elements.slice(at, at + 1), count: undefined };
@@ -114,8 +116,9 @@ function outcomeOf(elements: readonly Element[], action: CollectionAction): Outc
 }
 
 /**
- * Each entry of a stream is added once, at the end, and entries go from the front. So what a later look finds of those that are there now
- * is the end of them, and stands at its beginning. Only streams need this: nothing in the reply to an add tells its place.
+ * Prunes impossible stream states. Entries are appended once and trimmed from the front, so the current
+ * entries that a later read finds must be a suffix of the current state and a prefix of that read. Only
+ * streams need this, because the reply to an add does not reveal its position.
  */
 function mayFitLater(state: Held): (action: CollectionAction) => boolean {
   const now = elementsOf(state).map(({ id }) => id);

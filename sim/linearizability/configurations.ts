@@ -1,22 +1,21 @@
 /**
- * Where a search has been: the set of operations that took effect, and the memory of all configurations
- * (set, state) that were entered.
+ * The search's memoization: the set of linearized operations, and the table of visited configurations (set,
+ * state).
  *
- * The set is a bit set whose bits come in the order of calls, so at any time nearly all words at its
- * front are full and all at its end are empty: what is remembered of it is the few words between. Bits of
- * lost operations, which may stay out for ever, have words of their own. Sets are compared whole; the
- * hash, kept up to date bit by bit (Zobrist), only finds candidates.
+ * The set is a bit set in call order, so nearly all leading words are full and all trailing words are empty.
+ * Only the few words in between are stored. Lost operations may never be linearized, so their bits have
+ * separate words. Sets are compared in full; the incremental (Zobrist) hash only finds candidates.
  */
 
 import type { Held } from './model.ts';
 
 export class TakenSet {
-  /** Words of operations that return, then words of the lost. */
+  /** The words of completed operations, followed by those of lost operations. */
   readonly #words: Int32Array;
   readonly #returning: number;
   readonly #returningWords: number;
   #firstOpenWord = 0;
-  /** Words of operations that return, up to the last that is not empty. */
+  /** Number of words of completed operations, up to the last non-empty one. */
   #usedWords = 0;
   hash = 0;
 
@@ -42,7 +41,10 @@ export class TakenSet {
     while (this.#usedWords > 0 && this.#words[this.#usedWords - 1] === 0) this.#usedWords--;
   }
 
-  /** Words of the lost, index of the first word that is not full, and words from there to the last in use. */
+  /**
+   * Returns a compact copy: the words of lost operations, the index of the first non-full word, and the words
+   * from there to the last in use.
+   */
   copy(): Int32Array {
     const words = this.#words;
     const from = Math.min(this.#firstOpenWord, this.#returningWords);
@@ -59,7 +61,7 @@ export class TakenSet {
     return bit < this.#returning ? bit : bit - this.#returning + this.#returningWords * 32;
   }
 
-  /** @returns the word of the bit */
+  /** Flips a bit and returns the index of its word. */
   #flip(bit: number): number {
     const place = this.#placeOf(bit);
     const word = place >>> 5;
@@ -72,17 +74,17 @@ export class TakenSet {
 interface Configuration {
   readonly state: Held;
   readonly set: Int32Array;
-  /** Another of the same hash. */
+  /** The next configuration with the same hash. */
   readonly next: Configuration | undefined;
 }
 
 export class Configurations {
   readonly #byHash: Map<number, Configuration> = new Map();
   count = 0;
-  /** What the sets take. */
+  /** Total size of the stored sets. */
   setBytes = 0;
 
-  /** Remembers a configuration. False when it was known. */
+  /** Adds a configuration. Returns false if it was already visited. */
   enter(taken: TakenSet, state: Held): boolean {
     const key = (taken.hash ^ hashOf(state)) | 0;
     const first = this.#byHash.get(key);
@@ -97,7 +99,7 @@ export class Configurations {
   }
 }
 
-/** Scatters a number over 32 bits (the finalizer of MurmurHash3). */
+/** Mixes the bits of a number (the finalizer of MurmurHash3). */
 function mix(number: number): number {
   let hash = number | 0;
   hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);

@@ -1,44 +1,44 @@
 /**
- * What a key is supposed to be: models, as values, for the search in `search.ts`.
+ * Sequential specifications (models) of a key, for `search.ts`.
  *
- * A model is told the operations one after the other and says what state follows, or that the client cannot have got
- * that answer in this state. Whether a history of operations that overlapped is *linearizable* is the question whether
- * there is an order, respecting real time, in which the model accepts all of them.
+ * A model takes one operation at a time and returns the next state, or rejects the operation if its result is
+ * impossible in the current state. A concurrent history is *linearizable* if the model accepts all its
+ * operations in some order that respects real time.
  *
- * States are primitive values, so that two of them are the same exactly when `===` says so.
+ * States are primitive values, so they can be compared with `===`.
  */
 
-/** What a key holds; null when there is no such key. */
+/** A key's value; null if the key does not exist. */
 export type Held = string | number | null;
 
-/** A model of one key: `S` is its state, `A` what clients do to it together with what they were told. */
+/** A model of one key. `S` is its state, and `A` is an operation together with its result. */
 export interface Model<S extends Held, A> {
   readonly initial: S;
-  /** The state after `action`, or undefined when the action cannot have had its answer in this state. */
+  /** Returns the state after `action`, or undefined if the action's result is impossible in `state`. */
   step(state: S, action: A): S | undefined;
-  /** Whether the action leaves every state in which it fits as it is. */
+  /** Returns true if the action never changes the state. */
   isRead(action: A): boolean;
   /**
-   * Only of a register, where every action is a read or a blind write (what was there before it does not
-   * matter after it): the value that is read or written.
+   * Returns the value that is read or written. Defined only for registers, where every action is a read or a
+   * blind write.
    */
   readonly registerValue?: (action: A) => S;
   /**
-   * A look ahead, for speed alone: a test that is false of an action only if it fits neither `state` nor any state that
-   * other actions of the history lead to from there.
+   * Optional look-ahead for pruning. The predicate may return false only for an action that is impossible in
+   * `state` and in every state that the history's other actions can reach from it.
    */
   readonly mayFitLater?: (state: S) => (action: A) => boolean;
-  /** The action in words; two actions of the same words are the same. */
+  /** Describes the action. Actions with the same description are interchangeable. */
   text(action: A): string;
 }
 
-/** Reads with what was seen, writes and deletes. */
+/** A read with its result, a write or a delete. */
 export type RegisterAction =
   | { readonly kind: 'read'; readonly value: Held }
   | { readonly kind: 'write'; readonly value: Held }
   | { readonly kind: 'delete' };
 
-/** A register: a read sees the last write, or nothing after a delete and at the beginning. */
+/** A register: a read returns the last write, or null initially and after a delete. */
 export const REGISTER: Model<Held, RegisterAction> = {
   initial: null,
   step(state, action) {
@@ -51,21 +51,23 @@ export const REGISTER: Model<Held, RegisterAction> = {
 };
 
 /**
- * A register with updates that look before they write. A `result` is what the client was told,
- * undefined when it was told nothing.
+ * An action on a register with read-modify-write operations. `result` is undefined if the outcome is unknown.
  */
 export type UpdateAction =
   | RegisterAction
   /** `result`: whether it was set. */
   | { readonly kind: 'set-if-missing'; readonly value: Held; readonly result: boolean | undefined }
-  /** `result`: whether `expected` was there and was replaced. */
+  /** `result`: whether the value equalled `expected` and was replaced. */
   | {
       readonly kind: 'compare-and-set';
       readonly expected: Held;
       readonly value: Held;
       readonly result: boolean | undefined;
     }
-  /** `result`: the sum. Nothing counts as 0; what is no number is refused, and that is not in a history. */
+  /**
+   * `result`: the sum. A missing key counts as 0. An increment of a non-number fails and is omitted from the
+   * history.
+   */
   | { readonly kind: 'increment'; readonly by: number; readonly result: number | undefined };
 
 export const UPDATES: Model<Held, UpdateAction> = {
@@ -85,7 +87,7 @@ export const UPDATES: Model<Held, UpdateAction> = {
         return REGISTER.step(state, action);
     }
   },
-  // Who was refused has only looked.
+  // A conditional write that was rejected is a read.
   isRead: (action) => action.kind === 'read' || ('result' in action && action.result === false),
   text(action) {
     switch (action.kind) {
@@ -122,7 +124,6 @@ function answerText(result: boolean | number | undefined): string {
   return result ? ', done' : ', refused';
 }
 
-/** What a key holds, in words. */
 export function heldText(value: Held): string {
   return value === null ? 'nothing' : String(value);
 }

@@ -1,51 +1,51 @@
 /**
- * Is there an order? The search for a linearization of the history of one key.
+ * Searches for a linearization of one key's history.
  *
- * Wing and Gong ("Testing and verifying concurrent objects", 1993) walk along the time line of calls and
- * returns: every call before the first return is a candidate to have taken effect next; taking one lifts
- * its call and return out of the line; where a return is met whose call was not taken, the walk goes back
- * and tries another. Lowe ("Testing for linearizability", 2017) remembers each configuration (the set of
- * operations taken, the state) and never goes on from one twice.
+ * Wing and Gong ("Testing and verifying concurrent objects", 1993) walk the timeline of calls and returns.
+ * Every call before the first return is a candidate for the next linearization point. Linearizing it lifts
+ * its call and return out of the timeline. On reaching the return of an operation that is not linearized, the
+ * search backtracks. Lowe ("Testing for linearizability", 2017) memoizes each configuration (the set of
+ * linearized operations and the state), and never explores one twice.
  *
- * An operation of unknown outcome is *lost*: it has a call and no return, may be taken at any time after
- * its call, and need not be.
+ * An operation of unknown outcome is *lost*: it has a call but no return, and may take effect at any time
+ * after its call, or never.
  *
- * Short cuts, all exact, keep the walk narrow:
+ * These pruning rules are all exact:
  *
- * - A read that fits the state is taken at once and not given back by itself: it changes nothing, so
- *   wherever a solution has it, it may as well stand here.
- * - Of operations that do the same and can be taken, only the one that returns first is: in a solution that has another
- *   here, the two may change places.
- * - A state is given up at once if the model sees that an operation still to come can never fit after it. Else a wrong
- *   choice shows only when that operation is due, after all orders of what lies between were tried.
- * - Of a register, a value that no read still wants is *dead*. A dead write is taken, with all others
- *   that can be, just before another write hides it, or at once where the state is dead too: a solution
- *   that has it later is as good without it there. All dead states are one. A state that reads still
- *   want is not left when no write could bring it back. A lost write is taken only where a read sees it
- *   at once; a dead one never.
+ * - A read that matches the state is linearized at once, with no backtracking point. It changes nothing, so
+ *   any solution can move it here.
+ * - Of several identical candidates, only the one that returns first is tried. A solution that uses another
+ *   can swap the two.
+ * - A state is abandoned as soon as the model shows that a remaining operation can never follow it. Otherwise
+ *   the wrong choice would show only after every order of the operations in between was tried.
+ * - In a register, a value that no remaining read returns is *dead*. All candidate dead writes are linearized
+ *   just before another write hides them, or at once if the state is dead too; a solution that has them later
+ *   also works without them there. All dead states are equivalent. A state that remaining reads need is not
+ *   left unless a write can restore it. A lost write is linearized only if a read sees it at once, and never
+ *   if it is dead.
  *
- * The work is bounded; a search that reaches the bound says `unknown`.
+ * A search that reaches its limits returns `unknown`.
  */
 
 import { Configurations, TakenSet } from './configurations.ts';
 import type { Held, Model } from './model.ts';
 import { Timeline } from './timeline.ts';
 
-/** An operation of a client: real time orders A before B exactly when `A.return < B.invoke`. */
+/** A client operation. A precedes B in real time if and only if `A.return < B.invoke`. */
 export interface Operation<A> {
   readonly invoke: number;
-  /** Infinity when it never returned, or returned without saying whether it took effect. */
+  /** Infinity if the operation never returned, or returned with an unknown outcome. */
   readonly return: number;
   readonly action: A;
 }
 
-/** Bounds of the work on one key. */
+/** Limits of the search on one key. */
 export interface SearchLimits {
-  /** Entries of the time line looked at. */
+  /** Maximum number of timeline entries visited. */
   readonly stepsMax: number;
-  /** Configurations remembered. */
+  /** Maximum number of memoized configurations. */
   readonly configurationsMax: number;
-  /** What the sets of all configurations take, bytes. */
+  /** Maximum total size of the configurations' sets, in bytes. */
   readonly setBytesMax: number;
 }
 
@@ -57,13 +57,15 @@ export const SEARCH_LIMITS_DEFAULT: SearchLimits = {
 
 export interface SearchResult {
   readonly verdict: 'linearizable' | 'violated' | 'unknown';
-  /** When linearizable: indices of operations, in an order that explains the history. */
+  /** The linearization as operation indices; empty unless the verdict is `linearizable`. */
   readonly order: readonly number[];
   readonly configurations: number;
   readonly steps: number;
 }
 
-/** Searches for an order of `operations` (in any order, of one key) that `model` accepts. */
+/**
+ * Searches for a linearization of one key's `operations` that `model` accepts. The input may be in any order.
+ */
 export function search<S extends Held, A>(
   model: Model<S, A>,
   operations: readonly Operation<A>[],
@@ -72,14 +74,14 @@ export function search<S extends Held, A>(
   return new Search(model, operations, limits).run();
 }
 
-/** What is known of values nobody wants any more. */
+/** Stands for any value that no remaining read returns. */
 const DEAD = -1;
 
 interface Frame<S> {
   readonly entry: number;
   readonly state: S;
   readonly valueNow: number;
-  /** Length of the trail before the entry was taken. */
+  /** Length of the trail before the entry was linearized. */
   readonly mark: number;
 }
 
@@ -91,21 +93,24 @@ class Search<S extends Held, A> {
   readonly #ofBit: number[];
   readonly #isRead: Uint8Array;
   readonly #returning: number;
-  /** One number for all that do the same; -1 where no other does. */
+  /** For each bit, an id shared by all identical operations; -1 if the operation is unique. */
   readonly #twinsOf: Int32Array;
   readonly #line: Timeline;
   readonly #taken: TakenSet;
   readonly #known = new Configurations();
-  /** Calls taken, in the order in which they take effect. */
+  /** The linearized calls, in order. */
   readonly #trail: number[] = [];
   readonly #frames: Frame<S>[] = [];
   #steps = 0;
   #state: S;
-  /** Of a register: values by number; which one each bit reads or writes; reads and writes not taken. */
+  /**
+   * Registers only: the number of the value that each bit reads or writes, and each value's remaining reads
+   * and writes.
+   */
   readonly #valueOf: Int32Array;
   readonly #readsLeft: Int32Array;
   readonly #writesLeft: Int32Array;
-  /** The value held, by number; `DEAD` when no read wants it. */
+  /** The number of the current value; `DEAD` if no remaining read returns it. */
   #valueNow = 0;
 
   constructor(model: Model<S, A>, operations: readonly Operation<A>[], limits: SearchLimits) {
@@ -116,7 +121,7 @@ class Search<S extends Held, A> {
     const indices = operations.map((_, i) => i);
     const byCall = (a: number, b: number): number => operations[a]!.invoke - operations[b]!.invoke;
     const returning = indices.filter((i) => operations[i]!.return !== Infinity).sort(byCall);
-    // A read that was never answered says nothing.
+    // A read without a reply constrains nothing.
     const lost = indices
       .filter((i) => operations[i]!.return === Infinity && !model.isRead(operations[i]!.action))
       .sort(byCall);
@@ -138,7 +143,7 @@ class Search<S extends Held, A> {
 
   #findTwins(): void {
     const first = new Map<string, number>();
-    // Those of a register that return have short cuts of their own.
+    // Completed register operations have their own pruning rules.
     const from = this.#model.registerValue === undefined ? 0 : this.#returning;
     for (let bit = from; bit < this.#ofBit.length; bit++) {
       const text = this.#model.text(this.#actionOf(bit));
@@ -148,7 +153,10 @@ class Search<S extends Held, A> {
     }
   }
 
-  /** Whether another that does the same can be taken now, and returns sooner; at one time, was called sooner. */
+  /**
+   * Returns true if an identical candidate returns earlier, or returns at the same time and was called
+   * earlier.
+   */
   #hasUrgentTwin(bit: number): boolean {
     const twins = this.#twinsOf[bit]!;
     if (twins < 0) return false;
@@ -197,10 +205,13 @@ class Search<S extends Held, A> {
     return this.#result('linearizable');
   }
 
-  /** Lets the operation of a call take effect now, unless it does not fit or leads where we have been. */
+  /**
+   * Linearizes a call next. Returns false if the model rejects it, it is pruned, or the configuration was
+   * already visited.
+   */
   #take(call: number): boolean {
     const bit = this.#line.bitOf(call);
-    // Reads that fit were taken already; the others do not fit here.
+    // Matching reads are already linearized, so this one does not match.
     if (this.#isRead[bit] === 1) return false;
     const isLost = bit >= this.#returning;
     const isRegister = this.#model.registerValue !== undefined;
@@ -233,7 +244,7 @@ class Search<S extends Held, A> {
     this.#valueNow = frame.valueNow;
   }
 
-  /** Takes what can be taken without a choice. */
+  /** Linearizes the operations that need no choice: matching reads and dead writes. */
   #settle(): void {
     const line = this.#line;
     for (let entry = line.next(0); line.isCall(entry); entry = line.next(entry)) {
@@ -242,7 +253,8 @@ class Search<S extends Held, A> {
       if (this.#isRead[bit] === 0) continue;
       if (this.#model.step(this.#state, this.#actionOf(bit)) === undefined) continue;
       this.#lift(entry);
-      // Its own return may have come next, and is gone now too: go on from the one before.
+      // The next entry may have been its return, which is now lifted too, so continue from the previous
+      // entry.
       entry = line.previous(entry);
     }
     if (this.#model.registerValue === undefined || this.#valueNow === DEAD) return;
@@ -251,7 +263,7 @@ class Search<S extends Held, A> {
     this.#takeDead();
   }
 
-  /** Takes all writes that return and whose values no read wants. */
+  /** Linearizes all candidate completed writes whose values no remaining read returns. */
   #takeDead(): void {
     const line = this.#line;
     for (let entry = line.next(0); line.isCall(entry); entry = line.next(entry)) {
@@ -264,7 +276,7 @@ class Search<S extends Held, A> {
     }
   }
 
-  /** Whether the model sees that some operation that returns, and was not taken yet, can never fit any more. */
+  /** Returns true if the model shows that a remaining completed operation can never be linearized. */
   #isDeadEnd(): boolean {
     const mayFitLater = this.#model.mayFitLater?.(this.#state);
     if (mayFitLater === undefined) return false;
@@ -274,7 +286,7 @@ class Search<S extends Held, A> {
     return false;
   }
 
-  /** Remembers the configuration. False when it was entered before. */
+  /** Memoizes the configuration. Returns false if it was already visited. */
   #enter(): boolean {
     const isRegister = this.#model.registerValue !== undefined;
     return this.#known.enter(this.#taken, isRegister ? this.#valueNow : this.#state);

@@ -1,13 +1,13 @@
 /**
- * The time line of a history: calls and returns in the order of time, doubly linked, as in Athalye's
- * Porcupine. An operation that takes effect is lifted out of it, call and return, and can be put back:
- * four stores each, as long as putting back goes in the reverse order of lifting.
+ * The timeline of a history: a doubly linked list of calls and returns in time order, as in Athalye's
+ * Porcupine. A linearized operation's call and return are lifted out of the list, and can be put back in
+ * reverse order. Each takes four stores.
  *
- * Entry 0 stands before everything and the last entry after everything. Operations are named by their
- * *bit*: those that return come first, in the order of their calls, then those that were lost.
+ * The first and last entries are sentinels. An operation is identified by its *bit*: completed operations
+ * come first, in call order, followed by lost ones.
  */
 
-/** When an operation was called and when it returned, Infinity if it never did. */
+/** An operation's call and return times. `return` is Infinity if it never returned. */
 export interface Span {
   readonly invoke: number;
   readonly return: number;
@@ -17,12 +17,12 @@ export class Timeline {
   readonly #next: Int32Array;
   readonly #previous: Int32Array;
   readonly #bitOf: Int32Array;
-  /** Of a call the entry of its return, 0 if there is none; -1 of a return. */
+  /** For a call, the entry of its return, or 0 if it has none. For a return, -1. */
   readonly #returnOf: Int32Array;
-  /** Returns still in the line. */
+  /** Number of returns still in the list. */
   returnsLeft: number;
 
-  /** @param spans by bit; the first `returning` of them return. */
+  /** @param spans indexed by bit; the first `returning` of them have a return */
   constructor(spans: readonly Span[], returning: number) {
     this.returnsLeft = returning;
     const entries = spans.length + returning + 2;
@@ -35,7 +35,7 @@ export class Timeline {
       events.push({ time: span.invoke, bit, isReturn: false });
       if (bit < returning) events.push({ time: span.return, bit, isReturn: true });
     });
-    // At one time calls come before returns: such operations overlap.
+    // At equal times, calls sort before returns, so such operations overlap.
     events.sort((a, b) => a.time - b.time || Number(a.isReturn) - Number(b.isReturn));
     const callOf = new Int32Array(spans.length);
     events.forEach(({ bit, isReturn }, i) => {
@@ -64,7 +64,7 @@ export class Timeline {
     return this.#bitOf[entry]!;
   }
 
-  /** Whether the entry is a call; what stands after everything is none. */
+  /** Returns true if the entry is a call. The end sentinel is not. */
   isCall(entry: number): boolean {
     return entry !== this.#next.length - 1 && this.#returnOf[entry]! >= 0;
   }

@@ -1,11 +1,11 @@
-/** Bugs of Paxos and of gossip: how nodes agree on what there is, and on who is there. */
+/** Mutants of Paxos, gossip and failure detection. */
 
 import type { PlantedBug } from './mutant.ts';
 
 export const AGREEMENT_BUGS: readonly PlantedBug[] = [
   {
     name: 'paxos-promise-unpersisted',
-    bug: 'an acceptor answers a promise before it is durable',
+    bug: 'an acceptor sends a promise before it is durable',
     patches: [
       {
         file: 'src/paxos/acceptor.ts',
@@ -16,7 +16,7 @@ export const AGREEMENT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'paxos-vote-unpersisted',
-    bug: 'an acceptor answers a vote before it is durable',
+    bug: 'an acceptor sends a vote before it is durable',
     patches: [
       {
         file: 'src/paxos/acceptor.ts',
@@ -27,7 +27,7 @@ export const AGREEMENT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'paxos-accept-below-promise',
-    bug: 'an acceptor votes for a ballot below the one it promised to listen to',
+    bug: 'an acceptor accepts a ballot lower than the one it promised',
     patches: [
       {
         file: 'src/paxos/acceptor.ts',
@@ -38,7 +38,7 @@ export const AGREEMENT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'paxos-majority-wrong',
-    bug: 'half of the acceptors decide',
+    bug: 'half of the acceptors count as a majority',
     patches: [
       {
         file: 'src/paxos/proposer.ts',
@@ -49,7 +49,7 @@ export const AGREEMENT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'paxos-stranger-counted',
-    bug: 'the answer of a node that is no acceptor counts',
+    bug: 'a reply from a node that is not an acceptor is counted',
     patches: [
       {
         file: 'src/paxos/proposer.ts',
@@ -60,7 +60,7 @@ export const AGREEMENT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'paxos-older-counted',
-    bug: 'answers to an earlier attempt count for this one',
+    bug: 'replies to an earlier ballot count for the current one',
     patches: [
       {
         file: 'src/paxos/proposer.ts',
@@ -71,7 +71,7 @@ export const AGREEMENT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'paxos-duplicate-counted',
-    bug: 'an acceptor that answers twice counts twice',
+    bug: 'a duplicate reply from an acceptor is counted twice',
     patches: [
       {
         file: 'src/paxos/proposer.ts',
@@ -82,7 +82,7 @@ export const AGREEMENT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'paxos-lower-adopted',
-    bug: 'a proposer takes up the lowest vote it hears of, not the highest',
+    bug: 'a proposer adopts the vote with the lowest ballot instead of the highest',
     patches: [
       {
         file: 'src/paxos/proposer.ts',
@@ -93,7 +93,7 @@ export const AGREEMENT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'paxos-own-value',
-    bug: 'a proposer puts forward its own value although it heard of votes for another',
+    bug: 'a proposer proposes its own value although acceptors reported votes for another',
     patches: [
       {
         file: 'src/paxos/proposer.ts',
@@ -104,7 +104,7 @@ export const AGREEMENT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'gossip-old-incarnation-wins',
-    bug: 'what is said of a member last wins, though it is about an earlier start of it',
+    bug: 'the last gossip entry received wins, even if it is about an older incarnation',
     patches: [
       {
         file: 'src/membership/entry.ts',
@@ -115,7 +115,7 @@ export const AGREEMENT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'down-without-probe',
-    bug: 'a member that is silent is called down without others being asked for it',
+    bug: 'a silent member is declared down without an indirect probe',
     patches: [
       {
         file: 'src/membership/membership.ts',
@@ -132,7 +132,7 @@ export const AGREEMENT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'self-doubt-off',
-    bug: 'after a pause of its own a node blames the others for their silence',
+    bug: 'a node that was itself paused suspects its peers',
     patches: [
       {
         file: 'src/membership/membership.ts',

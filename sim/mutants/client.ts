@@ -1,11 +1,11 @@
-/** Bugs of the client. */
+/** Mutants of the client. */
 
 import type { PlantedBug } from './mutant.ts';
 
 export const CLIENT_BUGS: readonly PlantedBug[] = [
   {
     name: 'lock-taken-over',
-    bug: 'a lock is taken whether or not another holds it',
+    bug: 'a lock is acquired even if another client holds it',
     patches: [
       {
         file: 'client/lock.ts',

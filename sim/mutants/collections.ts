@@ -1,11 +1,11 @@
-/** Bugs of collections. */
+/** Mutants of collections. */
 
 import type { PlantedBug } from './mutant.ts';
 
 export const COLLECTION_BUGS: readonly PlantedBug[] = [
   {
     name: 'collection-side-dropped',
-    bug: 'of two rows of a collection the later is kept, and what the other side added is dropped',
+    bug: 'merging two rows of a collection keeps the later one and drops concurrent adds',
     patches: [
       {
         file: 'src/rows/merge.ts',
@@ -17,7 +17,7 @@ export const COLLECTION_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'collection-removes-unseen',
-    bug: 'a change of a collection drops what it did not see',
+    bug: 'a change to a collection removes elements that it did not observe',
     patches: [
       {
         file: 'src/causality/version-set.ts',
@@ -28,7 +28,7 @@ export const COLLECTION_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'collection-returns',
-    bug: 'a value of a collection that was removed is taken again from a replica that had not heard of it',
+    bug: 'a removed element is resurrected by a replica that missed the removal',
     patches: [
       {
         file: 'src/causality/version-set.ts',
@@ -39,7 +39,7 @@ export const COLLECTION_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'added-again-unwritten',
-    bug: 'to add a member that is there writes nothing, so an earlier remove on the other side takes it',
+    bug: 're-adding an existing member writes nothing, so an earlier concurrent remove wins',
     patches: [
       {
         file: 'src/rows/collection.ts',
@@ -50,7 +50,7 @@ export const COLLECTION_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'score-not-replaced',
-    bug: 'a member of a sorted set keeps its score when it is given another',
+    bug: 'updating the score of a sorted-set member keeps the old score',
     patches: [
       {
         file: 'src/commands/sorted-sets/score-order.ts',
@@ -61,7 +61,7 @@ export const COLLECTION_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'scores-unordered',
-    bug: 'a sorted set that is read from its rows is taken to be in the order of scores',
+    bug: 'a sorted set loaded from its rows is assumed to be in score order',
     patches: [
       {
         file: 'src/rows/entries.ts',
@@ -72,7 +72,7 @@ export const COLLECTION_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'collection-outlives-expiry',
-    bug: 'a collection that begins after one expired does not say so, and the other side hands in what was in that',
+    bug: 'a collection recreated after expiry does not record that, so a merge resurrects expired elements',
     patches: [
       {
         file: 'src/rows/siblings.ts',
@@ -83,7 +83,7 @@ export const COLLECTION_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'pop-answered-early',
-    bug: 'what changes linearizable keys is answered before it is decided',
+    bug: 'a write to a linearizable key is acknowledged before it is committed',
     patches: [
       {
         file: 'src/node/requests/batches/leader-path.ts',
@@ -96,7 +96,7 @@ export const COLLECTION_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'list-position-reused',
-    bug: 'a position of a list does not say who made it, so two nodes may make the same one',
+    bug: 'list positions omit the actor, so two nodes may generate the same position',
     patches: [
       {
         file: 'src/commands/lists/positions.ts',
@@ -107,7 +107,7 @@ export const COLLECTION_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'group-skips-other-side',
-    bug: 'a group of a stream takes all below the greatest id that it was given for given',
+    bug: 'a consumer group treats all entries below its greatest delivered id as delivered',
     patches: [
       {
         file: 'src/commands/streams/data-model.ts',
@@ -118,7 +118,7 @@ export const COLLECTION_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'guarded-actor-kept',
-    bug: 'a coordinator goes on as the actor of a change that another replica holds, and it lacks',
+    bug: 'a coordinator keeps its actor id although it lacks one of its writes that another replica holds',
     patches: [
       {
         file: 'src/node/shared/sibling-composer.ts',
@@ -151,7 +151,7 @@ export const COLLECTION_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'expiry-deletes-renewal',
-    bug: 'the node that notifies of an expiry deletes the key, by its own clock and under a new timestamp',
+    bug: 'the node that reports an expiry deletes the key, by its own clock and with a new timestamp',
     patches: [
       {
         file: 'src/node/events/expiry-watch.ts',

@@ -1,4 +1,4 @@
-/** Planted bugs in how commands of several keys are executed (`src/commands/core/multi-key.ts`). */
+/** Mutants of multi-key commands (`src/commands/core/multi-key.ts`). */
 
 import type { PlantedBug } from './mutant.ts';
 

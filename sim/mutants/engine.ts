@@ -1,11 +1,11 @@
-/** Bugs of the storage engine. */
+/** Mutants of the storage engine. */
 
 import type { PlantedBug } from './mutant.ts';
 
 export const ENGINE_BUGS: readonly PlantedBug[] = [
   {
     name: 'log-not-synced',
-    bug: 'writes count as durable although their log was not synced',
+    bug: 'writes count as durable although the WAL was not synced',
     patches: [
       {
         file: 'src/engine/write-ahead-log.ts',
@@ -16,7 +16,7 @@ export const ENGINE_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'names-not-synced',
-    bug: 'a manifest is written before it is durable which files there are',
+    bug: 'a manifest is written before the directory is synced',
     patches: [
       {
         file: 'src/engine/lsm-tree.ts',
@@ -27,7 +27,7 @@ export const ENGINE_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'commit-unchecked',
-    bug: 'a commit of which only a part is there is taken for whole',
+    bug: 'a torn WAL commit is accepted as complete',
     patches: [
       {
         file: 'src/engine/frame.ts',
@@ -38,7 +38,7 @@ export const ENGINE_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'dead-values-uncounted',
-    bug: 'values that were replaced go on counting, so that their files are never cleaned',
+    bug: 'overwritten values still count as live, so their value log files are never collected',
     patches: [
       {
         file: 'src/engine/balance.ts',
@@ -49,7 +49,7 @@ export const ENGINE_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'live-values-uncounted',
-    bug: 'a value file is removed while values in it still count',
+    bug: 'a value log file is deleted while it still holds live values',
     patches: [
       {
         file: 'src/engine/lsm-tree.ts',
@@ -60,7 +60,7 @@ export const ENGINE_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'worker-damage-untold',
-    bug: 'the worker keeps to itself that rows of a key table are damaged',
+    bug: 'the worker does not report damaged rows in an SSTable',
     patches: [
       {
         file: 'src/engine/worker.ts',
@@ -71,7 +71,7 @@ export const ENGINE_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'log-memory-reused',
-    bug: 'a new log is written in the memory of the one before, whose rows are still read there',
+    bug: 'a new WAL file reuses the buffer of the previous one, whose rows are still being read',
     patches: [
       {
         file: 'src/engine/write-ahead-log.ts',
@@ -82,7 +82,7 @@ export const ENGINE_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'cache-name-reused',
-    bug: 'blocks of a file that is gone are taken for those of a new one',
+    bug: 'cached blocks of a deleted file are served for a new file',
     patches: [
       {
         file: 'src/engine/cache.ts',

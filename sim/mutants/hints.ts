@@ -1,11 +1,11 @@
-/** Bugs of hinted handoff. */
+/** Mutants of hinted handoff. */
 
 import type { PlantedBug } from './mutant.ts';
 
 export const HINT_BUGS: readonly PlantedBug[] = [
   {
     name: 'hint-deleted-unacknowledged',
-    bug: 'a hint is deleted when its row is sent, not when the target has it',
+    bug: 'a hint is deleted when its row is sent, before the target acknowledges it',
     patches: [
       {
         file: 'src/node/handoff/handoff.ts',
@@ -16,7 +16,7 @@ export const HINT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'hint-dropped',
-    bug: 'hints are dropped when their node starts again, and at their bound',
+    bug: 'hints are dropped on restart and when the hint limit is reached',
     patches: [
       {
         file: 'src/node/handoff/hint-registry.ts',
@@ -33,7 +33,7 @@ export const HINT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'unreadable-hint-dropped',
-    bug: 'a hint that cannot be read is deleted, though it may be the only copy of its row',
+    bug: 'an unreadable hint is deleted, although it may be the only copy of its row',
     patches: [
       {
         file: 'src/node/handoff/hint-registry.ts',
@@ -44,7 +44,7 @@ export const HINT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'hint-floor-forgotten',
-    bug: 'after a restart a node accepts hints from before the time up to which it said it has none',
+    bug: 'after a restart, a node accepts hints older than the time up to which it reported having none',
     patches: [
       {
         file: 'src/node/handoff/hints-closed.ts',
@@ -55,7 +55,7 @@ export const HINT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'hint-of-gone-dropped',
-    bug: 'hints for a member that will not own their rows are dropped, not addressed to those who will',
+    bug: 'hints for a member that will not own their rows are dropped instead of forwarded to the new replicas',
     patches: [
       { file: 'src/node/handoff/forwarding.ts', sound: 'if (row === null) {', broken: 'if (true) {' },
     ],

@@ -1,9 +1,9 @@
 /**
- * Loads modules of this project with a planted bug in them, beside the sound ones and in the same process.
+ * Loads mutated modules alongside the original ones, in the same process.
  *
- * A module whose address ends in `?bug=NAME` hands that on to the modules it imports, as far as they are changed by the
- * bug or import one that is; a file is patched after it was read. All other modules are the sound ones, loaded already:
- * so an error is of the same class on both sides, and a bug costs little time.
+ * A module whose URL ends in `?bug=NAME` passes that suffix on to each import that the mutant patches,
+ * directly or transitively. Patches are applied at load time. All other modules are shared with the original
+ * code, so error classes are the same on both sides and a mutant loads quickly.
  */
 
 import { readFileSync } from 'node:fs';
@@ -48,7 +48,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
 const root = new URL('../../', import.meta.url).href;
 const mark = '?bug=';
 
-/** @throws Error for a name that no bug has. */
+/** @throws Error if no mutant has this name */
 export function bugNamed(name: string): PlantedBug {
   const found = PLANTED_BUGS.find((bug) => bug.name === name);
   if (found !== undefined) return found;
@@ -56,8 +56,8 @@ export function bugNamed(name: string): PlantedBug {
 }
 
 /**
- * The source of a file with the bug in it; as it is if the bug is not in this file.
- * @param file from the root of this project
+ * Applies the mutant's patches for `file` to its source.
+ * @param file relative to the project root
  * @throws Error if a patch does not apply
  */
 export function plant({ name, patches }: PlantedBug, file: string, source: string): string {
@@ -78,9 +78,9 @@ export function plant({ name, patches }: PlantedBug, file: string, source: strin
 }
 
 /**
- * A module with a planted bug in it, or in what it imports.
- * @param file from the root of this project
- * @throws Error if the bug is in neither
+ * Imports a module with the mutant applied to it or to its imports.
+ * @param file relative to the project root
+ * @throws Error if the mutant patches neither
  */
 export async function loadWithBug<Module>(name: string, file: string): Promise<Module> {
   if (!isChanged(file, bugNamed(name)))
@@ -88,14 +88,14 @@ export async function loadWithBug<Module>(name: string, file: string): Promise<M
   return await import(root + file + mark + name);
 }
 
-/** The file of this project that an address is of, and the bug it asks for. */
+/** Splits a URL into the project file and the mutant's name. */
 function partsOf(url = ''): { readonly file: string | undefined; readonly bug: string | undefined } {
   const [path, bug] = url.split(mark);
   const isOurs = path!.startsWith(root) && !path!.includes('/node_modules/');
   return { file: isOurs ? path!.slice(root.length) : undefined, bug };
 }
 
-/** Imports and exports of other files of this project, those of types alone left out. */
+/** Matches relative imports and re-exports, except type-only ones. */
 const importPattern = /^(?:import|export) (?!type )(?:[^;']*from )?'(\.[^']+)'/gm;
 const imports = new Map<string, readonly string[]>();
 
@@ -113,7 +113,7 @@ function importsOf(file: string): readonly string[] {
 
 const changed = new Map<string, boolean>();
 
-/** Whether a bug is in a file or in what it imports. */
+/** Returns true if the mutant patches the file or one of its transitive imports. */
 function isChanged(file: string, bug: PlantedBug): boolean {
   const id = `${bug.name} ${file}`;
   let found = changed.get(id);

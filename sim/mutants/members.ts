@@ -1,11 +1,11 @@
-/** Bugs of changes of the members: what is moved, what is voted on, who counts meanwhile. */
+/** Mutants of topology changes: rebalancing, voting on epochs, and joint quorums. */
 
 import { NOT_LED, type PlantedBug } from './mutant.ts';
 
 export const MEMBER_BUGS: readonly PlantedBug[] = [
   {
     name: 'joint-write-one-list',
-    bug: 'while members change a write is acknowledged when W of the list that reads ask hold it',
+    bug: 'during a topology change, a write waits for a quorum of only the replica set that serves reads',
     patches: [
       NOT_LED,
       {
@@ -17,7 +17,7 @@ export const MEMBER_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'joint-repair-one-list',
-    bug: 'while members change a linearizable read answers when one list of owners shows what it read',
+    bug: 'during a topology change, a linearizable read returns once only one replica set holds its result',
     patches: [
       {
         file: 'src/node/requests/quorum/quorum-read.ts',
@@ -28,7 +28,7 @@ export const MEMBER_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'flight-not-replanned',
-    bug: 'a request under way goes on counting by the owners of an epoch that is over',
+    bug: 'an in-flight request keeps using the replica set of an old epoch',
     patches: [
       NOT_LED,
       {
@@ -45,7 +45,7 @@ export const MEMBER_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'read-old-owners',
-    bug: 'reads ask the old owners although some nodes may write to the new ones alone',
+    bug: 'reads use the old replicas although some nodes may write only to the new ones',
     patches: [
       {
         file: 'src/coordinator/plan.ts',
@@ -58,7 +58,7 @@ export const MEMBER_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'copy-from-one',
-    bug: 'a node that gains a partition asks one of its old owners, not all',
+    bug: 'a node that gains a partition copies it from one old replica instead of all',
     patches: [
       {
         file: 'src/node/recovery/rebuild.ts',
@@ -69,7 +69,7 @@ export const MEMBER_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'copy-before-all-know',
-    bug: 'a node that gains a partition compares before all members write to it as well',
+    bug: 'a node that gains a partition starts copying before all members send it their writes',
     patches: [
       {
         file: 'src/node/recovery/rebuild.ts',
@@ -80,7 +80,7 @@ export const MEMBER_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'stray-dropped-early',
-    bug: 'rows of others are dropped before their owners proved to hold them',
+    bug: 'orphaned rows are dropped before their replicas are proven to hold them',
     patches: [
       {
         file: 'src/node/rebalancing/orphaned-rows.ts',
@@ -96,7 +96,7 @@ export const MEMBER_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'epoch-skips-adoption',
-    bug: 'the next epoch is proposed before every member knows the one before it',
+    bug: 'the next epoch is proposed before every member has adopted the current one',
     patches: [
       {
         file: 'src/node/topology/topology-driver.ts',
@@ -112,7 +112,7 @@ export const MEMBER_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'epoch-majority-of-next',
-    bug: 'an epoch is chosen by a majority of the members it would have, not of those there are',
+    bug: 'an epoch is chosen by a majority of its own voters instead of the current ones',
     patches: [
       {
         file: 'src/node/topology/topology-driver.ts',
@@ -123,7 +123,7 @@ export const MEMBER_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'leaver-goes-at-once',
-    bug: 'a member that leaves ends before the others know that they go on without it',
+    bug: 'a decommissioned member exits before its peers learn that it has left',
     patches: [
       {
         file: 'src/node/topology/graceful-leave.ts',

@@ -1,26 +1,30 @@
 /**
- * A planted bug: a small change of the source that a test must notice. A test that no bug can break proves nothing.
+ * A mutant is a deliberate bug: a small change to the source that some test must detect. Mutants show that
+ * the tests can fail.
  *
- * The product knows nothing of them: `load.ts` puts a bug into the source while it is loaded.
+ * The product contains no mutant code. `load.ts` patches the source at load time.
  */
 
 export interface PlantedBug {
   readonly name: string;
-  /** What goes wrong, in a sentence. */
+  /** One sentence that describes the bug. */
   readonly bug: string;
   readonly patches: readonly Patch[];
 }
 
 export interface Patch {
-  /** From the root of this project. */
+  /** Path relative to the project root. */
   readonly file: string;
-  /** What stands in the file, exactly once. */
+  /** The text to replace. It must occur exactly once in the file. */
   readonly sound: string;
-  /** What stands there instead. Types are stripped and not checked. */
+  /** The replacement. Types are stripped, not checked. */
   readonly broken: string;
 }
 
-/** Sends linearizable keys down the leaderless quorum path that strict siblings use, so that a bug of that path shows on them. */
+/**
+ * Sends linearizable keys down the leaderless quorum path that strict siblings use, so that they expose bugs
+ * in that path.
+ */
 export const NOT_LED: Patch = {
   file: 'src/node/consensus/slot-consensus.ts',
   sound: 'if (!isSerial(policy, this.#context.n)) return false;',

@@ -1,4 +1,4 @@
-/** Bugs of publish and subscribe: who learns which subscriptions, and when, and who tells of keys. */
+/** Mutants of publish and subscribe: propagation of subscriptions, and keyspace notifications. */
 
 import type { PlantedBug } from './mutant.ts';
 
@@ -7,14 +7,14 @@ const file = 'src/node/pubsub/pubsub-handler.ts';
 export const PUBSUB_BUGS: readonly PlantedBug[] = [
   {
     name: 'subscription-answered-early',
-    bug: 'a subscription is answered before the other nodes know of it',
+    bug: 'a subscription is acknowledged before the other nodes know of it',
     patches: [
       { file, sound: 'if (this.#confirmed() >= change) begin();', broken: 'if (change >= 0) begin();' },
     ],
   },
   {
     name: 'interest-told-once',
-    bug: 'a node that comes back is not told what is subscribed to',
+    bug: 'subscriptions are not resent to a node that reconnects',
     patches: [
       {
         file,
@@ -25,7 +25,7 @@ export const PUBSUB_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'stranger-wants-nothing',
-    bug: 'a node that did not tell yet what it wants gets nothing',
+    bug: 'a node whose subscriptions are not yet known receives no messages',
     patches: [
       {
         file: 'src/node/pubsub/interest.ts',
@@ -36,7 +36,7 @@ export const PUBSUB_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'expiry-told-by-all',
-    bug: 'each replica says that a key expired',
+    bug: 'every replica publishes the expiry of a key',
     patches: [
       {
         file: 'src/node/events/expiry-watch.ts',
@@ -47,7 +47,7 @@ export const PUBSUB_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'event-of-failure',
-    bug: 'the event of a write is told though it came to nothing',
+    bug: 'a failed write still publishes a keyspace notification',
     patches: [
       {
         file: 'src/node/events/key-events.ts',

@@ -1,11 +1,11 @@
-/** Bugs of anti-entropy, and of the tombstones that it lets a cluster collect. */
+/** Mutants of anti-entropy and tombstone collection. */
 
 import type { PlantedBug } from './mutant.ts';
 
 export const REPAIR_BUGS: readonly PlantedBug[] = [
   {
     name: 'tree-not-marked',
-    bug: 'every third change leaves the hash tree as it was',
+    bug: 'every third change does not update the Merkle tree',
     patches: [
       {
         file: 'src/node/repair/repair-marks.ts',
@@ -17,12 +17,12 @@ export const REPAIR_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'sync-skips-older',
-    bug: 'anti-entropy takes rows the peer has newer, and does not give those it has newer itself',
+    bug: 'anti-entropy pulls newer rows from the peer but never pushes its own',
     patches: [{ file: 'src/node/repair/exchange.ts', sound: 'this.#pushes.push(rowKey);', broken: '' }],
   },
   {
     name: 'horizon-not-caught-up',
-    bug: 'rows that were deleted and collected elsewhere are kept by a node that comes back with them',
+    bug: 'a returning node keeps rows whose tombstones were collected elsewhere',
     patches: [
       { file: 'src/node/repair/exchange.ts', sound: 'if (drops.length === 0) return;', broken: 'return;' },
       {
@@ -34,7 +34,7 @@ export const REPAIR_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'tombstone-dropped-early',
-    bug: 'the horizon rises without proof that all replicas are equal, and past hints',
+    bug: 'the tombstone horizon advances without proof that all replicas are equal, and ignores pending hints',
     patches: [
       {
         file: 'src/node/tombstones/horizon-handler.ts',
@@ -65,7 +65,7 @@ export const REPAIR_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'fence-forgotten',
-    bug: 'after a restart rows from behind the fence are taken again',
+    bug: 'the tombstone fence is lost on restart, so older rows are accepted again',
     patches: [
       {
         file: 'src/replica/horizons.ts',
@@ -76,7 +76,7 @@ export const REPAIR_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'straggler-taken',
-    bug: 'a row from behind the fence is taken like any other',
+    bug: 'a row older than the tombstone fence is accepted like any other',
     patches: [
       {
         file: 'src/replica/horizons.ts',
@@ -87,7 +87,7 @@ export const REPAIR_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'handed-row-refused',
-    bug: 'a row from behind the fence is refused also from a reader that met it on another replica',
+    bug: 'a row older than the tombstone fence is rejected even in a read repair',
     patches: [
       {
         file: 'src/replica/horizons.ts',

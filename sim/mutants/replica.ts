@@ -1,4 +1,4 @@
-/** Bugs of what one node holds and says of it: rows, its clock, its disk. */
+/** Mutants of a single replica: its rows, clock, disk and frames. */
 
 import type { PlantedBug } from './mutant.ts';
 
@@ -16,7 +16,7 @@ export const REPLICA_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'merge-last-arrival',
-    bug: 'the row that arrives last wins, whatever its stamp',
+    bug: 'the row that arrives last wins, regardless of its timestamp',
     patches: [
       {
         file: 'src/replica/replica.ts',
@@ -27,7 +27,7 @@ export const REPLICA_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'floor-forgotten',
-    bug: 'rows from before a flush that arrive after it come alive',
+    bug: 'rows written before a flush become visible if they arrive after it',
     patches: [
       {
         file: 'src/replica/replica.ts',
@@ -43,14 +43,14 @@ export const REPLICA_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'damaged-row-served',
-    bug: 'a row is read without looking at its checksum',
+    bug: 'a row is read without verifying its checksum',
     patches: [
       { file: 'src/replica/replica.ts', sound: 'if (!isRowIntact(rowKey, row)) {', broken: 'if (false) {' },
     ],
   },
   {
     name: 'amnesiac-answers',
-    bug: 'a node that lost its disk answers reads as if it remembered',
+    bug: 'a node that lost its disk serves reads before it is rebuilt',
     patches: [
       {
         file: 'src/replica/partition-readiness.ts',
@@ -61,7 +61,7 @@ export const REPLICA_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'dot-reused',
-    bug: 'after a restart the clock and the counters start over',
+    bug: 'the clock and the dot counter are reset on restart',
     patches: [
       {
         file: 'src/node/shared/identity.ts',
@@ -77,7 +77,7 @@ export const REPLICA_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'actor-kept-after-loss',
-    bug: 'a node on an older copy of its disk goes on writing as the actor it was',
+    bug: 'a node restored from an old disk image keeps writing with its old actor id',
     patches: [
       {
         file: 'src/node/shared/identity.ts',
@@ -89,7 +89,7 @@ export const REPLICA_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'hlc-not-observed',
-    bug: 'stamps seen elsewhere do not move the clock on',
+    bug: 'timestamps from other nodes do not advance the hybrid logical clock',
     patches: [
       {
         file: 'src/node/shared/context.ts',
@@ -100,7 +100,7 @@ export const REPLICA_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'frame-unchecked',
-    bug: 'the checksum of a frame is not looked at, nor that of a row in it',
+    bug: 'the checksums of frames and of the rows in them are not verified',
     patches: [
       { file: 'src/node/frame-receiver.ts', sound: 'checkFrame(frame);', broken: '' },
       {
@@ -117,7 +117,7 @@ export const REPLICA_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'frame-sequence-unchecked',
-    bug: 'a doubled or late frame is read like any other',
+    bug: 'a duplicate or late frame is processed like any other',
     patches: [
       {
         file: 'src/node/frame-receiver.ts',
@@ -128,7 +128,7 @@ export const REPLICA_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'earlier-run-counted',
-    bug: 'what a peer said before it started anew counts as said after it',
+    bug: 'replies from before a peer restarted still count afterwards',
     patches: [
       { file: 'src/node/frame-receiver.ts', sound: 'flights.peerReborn(link.member.id);', broken: '' },
       { file: 'src/node/recovery/rebuild.ts', sound: 'return this.#told.has(peer);', broken: 'return true;' },
@@ -136,7 +136,7 @@ export const REPLICA_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'unheard-acknowledged',
-    bug: 'a peer is sent acknowledgements before it told what it remembers of the disk',
+    bug: 'a node acknowledges writes to a peer before that peer has reported what it knows of the disk',
     patches: [
       {
         file: 'src/node/shared/owed-stored.ts',

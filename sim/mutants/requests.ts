@@ -1,11 +1,11 @@
-/** Bugs of reads and writes: quorums, read repair, what is answered when. */
+/** Mutants of reads and writes: quorums, read repair and reported outcomes. */
 
 import { NOT_LED, type PlantedBug } from './mutant.ts';
 
 export const REQUEST_BUGS: readonly PlantedBug[] = [
   {
     name: 'quorum-write-one-short',
-    bug: 'a write answers after W-1 acknowledgements',
+    bug: 'a write returns after W-1 acknowledgements',
     patches: [
       NOT_LED,
       {
@@ -17,7 +17,7 @@ export const REQUEST_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'quorum-read-one-short',
-    bug: 'a read answers after R-1 replies',
+    bug: 'a read returns after R-1 replies',
     patches: [
       {
         file: 'src/node/requests/quorum/quorum-read.ts',
@@ -28,7 +28,7 @@ export const REQUEST_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'guard-ignored',
-    bug: 'a replica takes what an update wrote though it knows something newer than the update saw',
+    bug: 'a replica accepts a conditional write although it holds a newer row than the update read',
     patches: [
       {
         file: 'src/node/requests/batches/conditional-write-handler.ts',
@@ -39,7 +39,7 @@ export const REQUEST_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'strict-counts-hint',
-    bug: 'under a strict policy a write counts the acknowledgements of stand-ins',
+    bug: 'a write with a strict quorum counts acknowledgements from fallback nodes',
     patches: [
       NOT_LED,
       {
@@ -51,7 +51,7 @@ export const REQUEST_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'repair-skipped',
-    bug: 'a read repairs nobody',
+    bug: 'read repair is skipped',
     patches: [
       { file: 'src/node/requests/quorum/quorum-read.ts', sound: 'this.#repairAfter();', broken: '' },
       {
@@ -63,7 +63,7 @@ export const REQUEST_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'repair-not-blocking',
-    bug: 'a linearizable read answers before what it read is on enough replicas',
+    bug: 'a linearizable read returns before its result is stored on enough replicas',
     patches: [
       NOT_LED,
       {
@@ -75,7 +75,7 @@ export const REQUEST_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'write-without-learning',
-    bug: 'a linearizable write does not learn the greatest stamp first',
+    bug: 'a linearizable write does not first query the greatest timestamp',
     patches: [
       NOT_LED,
       {
@@ -87,7 +87,7 @@ export const REQUEST_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'fail-after-send',
-    bug: 'a write that was sent and did not reach its quorum answers fail',
+    bug: 'a write that was sent but missed its quorum is reported as not applied',
     patches: [
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
@@ -112,7 +112,7 @@ export const REQUEST_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'shared-read-stale',
-    bug: 'a read joins a flight that began before it in an earlier turn',
+    bug: 'a read joins an in-flight read that started in an earlier iteration',
     patches: [
       {
         file: 'src/node/requests/reads.ts',

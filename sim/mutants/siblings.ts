@@ -1,11 +1,11 @@
-/** Bugs of keys whose concurrent writes are kept as siblings. */
+/** Mutants of keys whose concurrent writes are kept as siblings. */
 
 import type { PlantedBug } from './mutant.ts';
 
 export const SIBLING_BUGS: readonly PlantedBug[] = [
   {
     name: 'sibling-dropped',
-    bug: 'of two rows of siblings a replica keeps the later and does not merge them',
+    bug: 'a replica keeps the later of two sibling rows instead of merging them',
     patches: [
       {
         file: 'src/replica/replica.ts',
@@ -17,7 +17,7 @@ export const SIBLING_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'sibling-laid-blindly',
-    bug: 'a replica lays a row of siblings over what it holds, as if it were a last-write-wins row',
+    bug: 'a replica overwrites its row with a sibling row, as if it were last-write-wins',
     patches: [
       {
         file: 'src/replica/replica.ts',
@@ -28,7 +28,7 @@ export const SIBLING_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'vector-pruned-early',
-    bug: 'a version vector claims all writes up to now, also those that its replica has not heard of',
+    bug: 'a version vector covers all writes up to now, including those that its replica has not received',
     patches: [
       {
         file: 'src/node/requests/quorum/vector-pruning.ts',
@@ -39,7 +39,7 @@ export const SIBLING_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'sibling-context-ignored',
-    bug: 'a write does not replace what its context says was seen',
+    bug: 'a write does not replace the versions that its context covers',
     patches: [
       {
         file: 'src/node/shared/sibling-composer.ts',
@@ -50,7 +50,7 @@ export const SIBLING_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'sibling-stand-in-continues',
-    bug: 'a stand-in writes as the same actor again, though its hint was handed over',
+    bug: 'a fallback node reuses its actor id after its hint was handed off',
     patches: [
       {
         file: 'src/node/shared/sibling-composer.ts',
@@ -61,7 +61,7 @@ export const SIBLING_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'sibling-actor-unproved',
-    bug: 'a node writes as the actor it is while it may have forgotten what that actor wrote',
+    bug: 'a node keeps its actor id although it may have lost writes made with that id',
     patches: [
       {
         file: 'src/node/shared/sibling-composer.ts',
@@ -72,7 +72,7 @@ export const SIBLING_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'sibling-not-noted',
-    bug: 'nobody notes how far the siblings of a peer were seen, so nobody can tell it that its disk is an old copy',
+    bug: 'nodes do not track the sibling counters of their peers, so a restored disk goes undetected',
     patches: [
       {
         file: 'src/node/shared/context.ts',
@@ -83,14 +83,14 @@ export const SIBLING_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'sibling-sent-early',
-    bug: 'a sibling is sent to others before it is durable where it was made',
+    bug: 'a sibling is sent to other replicas before it is durable on its coordinator',
     patches: [
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
         sound: 'if (this.#seen !== undefined && plan.selfIsReplica) {',
         broken: 'if (false) {',
       },
-      // Who sends early says nothing of its disk by that.
+      // A sibling that is sent early is no evidence of what the sender's disk holds.
       {
         file: 'src/node/shared/context.ts',
         sound: 'if (!isSiblingsRow(row)) return;',
@@ -100,7 +100,7 @@ export const SIBLING_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'sibling-on-lost-ground',
-    bug: 'a replica that lost its rows writes siblings on the ground of what is left',
+    bug: 'a replica that has lost data coordinates sibling writes based on its remaining rows',
     patches: [
       {
         file: 'src/node/requests/writes.ts',
@@ -112,7 +112,7 @@ export const SIBLING_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'sibling-forgotten-early',
-    bug: 'a row of siblings is forgotten with the first horizon that covers it',
+    bug: 'a sibling row is collected at the first horizon that covers it',
     patches: [
       {
         file: 'src/replica/horizons.ts',
@@ -123,7 +123,7 @@ export const SIBLING_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'sibling-settled-returns',
-    bug: 'values that were overwritten before the horizon are taken again from an old copy of a disk',
+    bug: 'values overwritten before the horizon are resurrected from an old disk image',
     patches: [
       {
         file: 'src/replica/horizons.ts',

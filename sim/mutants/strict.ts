@@ -1,16 +1,16 @@
-/** Bugs of strict slots: ballots, and the records that are decided by them. */
+/** Mutants of per-slot consensus: ballots and consensus records. */
 
 import { NOT_LED, type PlantedBug } from './mutant.ts';
 
 export const STRICT_BUGS: readonly PlantedBug[] = [
   {
     name: 'updates-not-led',
-    bug: 'strict updates go by a quorum for each key, whoever else coordinates it',
+    bug: 'linearizable updates use per-key quorums instead of a leader, regardless of other coordinators',
     patches: [NOT_LED],
   },
   {
     name: 'record-applied-undecided',
-    bug: 'a replica merges the rows of a record when it takes it',
+    bug: 'a replica applies a record when it accepts it, before it is committed',
     patches: [
       {
         file: 'src/replica/redo-records.ts',
@@ -21,7 +21,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'record-half-merged',
-    bug: 'of the rows of a decided record a replica keeps only the first',
+    bug: 'a replica applies only the first row of a committed record',
     patches: [
       {
         file: 'src/replica/redo-records.ts',
@@ -33,7 +33,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'vote-while-forgetful',
-    bug: 'a replica that lost its disk promises and takes strict writes before it is whole',
+    bug: 'a replica that lost its disk promises ballots and accepts records before it is rebuilt',
     patches: [
       {
         file: 'src/node/consensus/leadership.ts',
@@ -44,7 +44,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'record-not-carried',
-    bug: 'who wins a ballot forgets what may have been decided before',
+    bug: 'a new leader ignores records that may already be committed',
     patches: [
       {
         file: 'src/node/consensus/leadership.ts',
@@ -55,7 +55,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'ancestors-unnamed',
-    bug: 'records do not name those that they build upon',
+    bug: 'records do not list their ancestors',
     patches: [
       {
         file: 'src/node/consensus/leadership.ts',
@@ -66,7 +66,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'late-refusal-awaited',
-    bug: 'a leader waits on after an owner refused a record that the others took later',
+    bug: 'a leader keeps waiting after one replica rejected a record that the others accepted later',
     patches: [
       {
         file: 'src/node/consensus/accept-phase.ts',
@@ -77,7 +77,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'void-record-believed',
-    bug: 'a record that came to nothing is taken for decided',
+    bug: 'an abandoned record is treated as committed',
     patches: [
       {
         file: 'src/replica/redo-records.ts',
@@ -88,7 +88,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'open-record-unread',
-    bug: 'a strict read goes by a row over which a decided write is still to come',
+    bug: 'a linearizable read ignores a committed record that is not applied yet',
     patches: [
       {
         file: 'src/replica/redo-records.ts',
@@ -99,7 +99,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'record-below-promise',
-    bug: 'a replica takes a record of a lower ballot than it promised',
+    bug: 'a replica accepts a record with a lower ballot than it promised',
     patches: [
       {
         file: 'src/replica/redo-records.ts',
@@ -110,7 +110,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'record-before-flush',
-    bug: 'owners vote for what a leader made of values from before a flush that it did not hear of',
+    bug: 'replicas accept a record computed from flushed values by a leader that missed the flush',
     patches: [
       {
         file: 'src/node/consensus/slot-consensus.ts',
@@ -121,7 +121,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'confirm-before-flush',
-    bug: 'owners confirm the lead of a node that shows values from before a flush that it did not hear of',
+    bug: 'replicas confirm a leader that missed a flush and returns flushed values',
     patches: [
       {
         file: 'src/node/consensus/slot-consensus.ts',
@@ -132,7 +132,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'vote-during-flush',
-    bug: 'owners vote for records after they told a flush their clock, and say nothing of it',
+    bug: 'replicas accept records after reporting their clock to a flush, without recording that they did',
     patches: [
       {
         file: 'src/node/consensus/flushes.ts',
@@ -144,19 +144,19 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'overtaken-flush-counted',
-    bug: 'a flush is answered although owners gave up waiting for it, and voted for what it does not kill',
+    bug: 'a flush succeeds although replicas stopped waiting for it and accepted records that it does not cover',
     patches: [{ file: 'src/node/shared/open-flushes.ts', sound: ') >= 0;', broken: ') >= Infinity;' }],
   },
   {
     name: 'found-outlives-flush',
-    bug: 'a leader decides rows that it found, which were made of values from before a flush',
+    bug: 'a leader commits recovered rows that were computed from flushed values',
     patches: [
       { file: 'src/node/consensus/leadership.ts', sound: '&& this.decided === 0)', broken: '&& false)' },
     ],
   },
   {
     name: 'own-copy-believed',
-    bug: 'a leader takes its own copy of a key for the newest and asks nobody',
+    bug: 'a leader assumes that its own copy of a key is the newest, without checking other replicas',
     patches: [
       {
         file: 'src/node/requests/batches/leader-path.ts',
@@ -167,7 +167,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'record-guards-ignored',
-    bug: 'an owner takes a record though it holds other rows than its round ran on',
+    bug: 'a replica accepts a record although its rows do not match the preconditions',
     patches: [
       {
         file: 'src/node/consensus/slot-consensus.ts',
@@ -178,7 +178,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'guarded-record-taken-first',
-    bug: 'a leader takes its record before any owner has met its guards',
+    bug: 'a leader accepts its own record before any replica has checked the preconditions',
     patches: [
       {
         file: 'src/node/consensus/accept-phase.ts',
@@ -189,7 +189,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'taken-counted-as-merged',
-    bug: 'a leader with a slow disk counts itself among those who merged a record when it has only taken it',
+    bug: 'a leader with a slow disk counts a record as applied locally when it is only accepted',
     patches: [
       {
         file: 'src/node/consensus/accept-phase.ts',
@@ -200,7 +200,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'look-outlives-record',
-    bug: 'what a leader read is told though the record of its round was not decided',
+    bug: 'a leader returns read results although the record of their batch was not committed',
     patches: [
       {
         file: 'src/node/requests/batches/leader-path.ts',
@@ -211,7 +211,7 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'lead-not-confirmed',
-    bug: 'what a leader read is told though another one may lead by now',
+    bug: 'a leader returns read results without confirming its leadership',
     patches: [
       {
         file: 'src/node/consensus/leadership-check.ts',

@@ -1,4 +1,4 @@
-/** Bugs of tracking: who keeps a value, and is not told that it is old. */
+/** Mutants of client-side caching that lose invalidations. */
 
 import type { PlantedBug } from './mutant.ts';
 
@@ -7,12 +7,12 @@ const file = 'src/node/tracking/tracking-handler.ts';
 export const TRACKING_BUGS: readonly PlantedBug[] = [
   {
     name: 'changes-missed-in-silence',
-    bug: 'a node that could not be told of changes for a while hears of later ones only',
+    bug: 'a node that missed invalidations while unreachable receives only later ones',
     patches: [{ file, sound: 'if (writer !== undefined) writeAnyChanged(writer);', broken: '' }],
   },
   {
     name: 'coordinator-tells-alone',
-    bug: 'a replica tells of the changes that it coordinates, and not of those that it hears of',
+    bug: 'a replica sends invalidations only for the writes that it coordinates',
     patches: [
       {
         file: 'src/node/node.ts',
@@ -24,7 +24,7 @@ export const TRACKING_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'returned-replica-unsaid',
-    bug: 'nobody is told when a replica answers again for which others answered, who knew less',
+    bug: 'caches are not invalidated when a replica returns after staler nodes served its reads',
     patches: [
       {
         file,

@@ -1,11 +1,11 @@
-/** Bugs of users and their rights. */
+/** Mutants of users and permissions. */
 
 import type { PlantedBug } from './mutant.ts';
 
 export const USER_BUGS: readonly PlantedBug[] = [
   {
     name: 'later-change-of-user-wins',
-    bug: 'of two changes of a user made at the same time the later one alone counts',
+    bug: 'of two concurrent changes to a user, only the later one takes effect',
     patches: [
       {
         file: 'src/coordinator/policy-document.ts',
@@ -16,7 +16,7 @@ export const USER_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'served-by-old-rights',
-    bug: 'a node that starts serves before it has asked the others what it missed',
+    bug: 'a starting node serves clients before it has fetched the permission changes that it missed',
     patches: [
       {
         file: 'src/node/policies/policy-handler.ts',
@@ -27,7 +27,7 @@ export const USER_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'pipeline-asked-once',
-    bug: 'commands that are carried out together with one before them are not put to the rights of their user',
+    bug: 'pipelined commands that are batched with an earlier one skip the permission check',
     patches: [
       {
         file: 'src/commands/dispatcher.ts',
