@@ -1,8 +1,8 @@
 /**
- * Receives the frames of peers: checks them, keeps their order, and hands their messages to the handlers.
+ * Receives peers' frames: verifies them, enforces their order, and dispatches their messages to the handlers.
  *
- * A frame that is damaged, doubled or overtaken is dropped. What its header tells (its sender was started anew, frames
- * that were lost before it, the epoch its sender goes by) is passed on before its messages are read.
+ * Damaged, duplicate and reordered frames are dropped. A frame's header (the sender's run, a gap in frame
+ * numbers, the sender's epoch) is processed before its messages.
  */
 
 import { CodedError } from '../base/errors.ts';
@@ -15,10 +15,10 @@ import type { PeerHandler } from './requests/peer-handler.ts';
 import type { NodeContext } from './shared/context.ts';
 import type { TopologyHandler } from './topology/topology-handler.ts';
 
-/** Who hears what. */
+/** The recipients of frames and their header events. */
 export interface FrameListeners {
   readonly transport: Transport;
-  /** Reads the messages. */
+  /** Handles the messages. */
   readonly peers: PeerHandler;
   readonly topology: TopologyHandler;
   readonly handlers: readonly FamilyHandler[];
@@ -33,7 +33,7 @@ export class FrameReceiver {
     this.#hearers = hearers;
   }
 
-  /** A frame of somebody; it is not read if that is no member. */
+  /** Processes a frame. Frames from non-members are ignored. */
   take(peer: NodeId, frame: Uint8Array): void {
     const { links, tally, log, now } = this.#context;
     const link = links.get(peer);
@@ -52,14 +52,17 @@ export class FrameReceiver {
       decodeMessages(frame, link, peers);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      // A peer whose bytes make no sense starts over on a fresh pipe.
+      // Reset the connection after a malformed frame.
       tally.framesDamaged++;
       log.write('warn', 'frame-damaged', { peer, code: error.code, message: error.message });
       transport.reset(peer, error.message);
     }
   }
 
-  /** Before anything is read that a new process of a peer says: what it acknowledged before may be lost with its disk. */
+  /**
+   * Handles the first frame of a peer's run, before its messages. After a restart, its earlier
+   * acknowledgements may have been lost with its disk.
+   */
   #met(link: Link): void {
     const { links, flights, peerRecords } = this.#context;
     peerRecords.met(link.member.id);

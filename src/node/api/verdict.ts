@@ -1,10 +1,6 @@
 /**
- * The verdict: what the figures of a status mean, in words that need no knowledge of the machinery.
- *
- * Each finding is said once, with what it means and what to do; the worst comes first; what will pass by itself in a
- * moment is no finding.
- *
- * Texts speak of the data, not of the parts: "412 writes wait for it", not "hint handler backlog".
+ * Computes the health verdict from a node's status. Each problem is reported once, with its impact and a
+ * recommended action, most severe first. Brief transient conditions are not reported.
  */
 
 import { bytesWords, durationWords, plural } from '../../base/words.ts';
@@ -12,34 +8,37 @@ import type { NodeId } from '../../ports/transport.ts';
 import { VECTOR_ENTRIES_MAX } from '../../rows/context.ts';
 import type { ChangeStatus, MemberStatus, NodeStatus, ReasonCode, StatusReason, Verdict } from './status.ts';
 
-/** A member that is reached and lacks writes older than this does not just wait its turn, milliseconds. */
+/** A reachable member's replication lag above this is reported. Milliseconds. */
 export const LAG_LIMIT_MS = 60_000;
-/** Hints for one member above this share of their bound: writes will fail before long. */
+/** The share of a member's hint quota above which writes will soon fail. */
 const hintsFillingShare = 0.8;
-/** And above this one they fail now: a stand-in refuses what does not fit. */
+/** The share above which they already fail, since a fallback node rejects hints that do not fit. */
 const hintsFullShare = 0.99;
-/** A refused write of a key with too many siblings is a matter of now for so long, milliseconds. */
+/** How long a write rejected for too many siblings is reported, in milliseconds. */
 export const SIBLINGS_REFUSED_MS = 60_000;
-/** A request that was refused at a limit is reported for so long, milliseconds. */
+/** How long a request rejected at a limit is reported, in milliseconds. */
 export const REFUSED_RECENTLY_MS = 15_000;
-/** A change of the members that is over within this time is not spoken of, milliseconds. */
+/** A topology change that completes within this time is not reported. Milliseconds. */
 export const CHANGE_QUIET_MS = 3000;
-/** A key with this share of the values allowed will be refused before long. */
+/** The share of the siblings limit above which a key is reported. */
 const siblingsManyShare = 0.75;
 
-/** A status without its judgement. */
+/** A status without its verdict. */
 export type Findings = Omit<NodeStatus, 'verdict' | 'reasons' | 'settled'>;
 
 export interface VerdictContext {
   /** Most peers' clocks disagree with this node's. */
   readonly clockDoubted: boolean;
-  /** The clock is behind timestamps that the node has used. `waitsFor`: a member whose release cannot adjust timestamps. */
+  /**
+   * The clock is behind timestamps that the node has used. `waitsFor` names a member whose release does not
+   * support the timestamp offset.
+   */
   readonly clockSetBack?: { readonly byMs: number; readonly waitsFor: NodeId | undefined } | undefined;
-  /** Requests were refused for overload within `REFUSED_RECENTLY_MS`. */
+  /** Requests were rejected for overload within `REFUSED_RECENTLY_MS`. */
   readonly isOverloaded?: boolean;
 }
 
-/** Everything amiss, worst first; within one severity in the order of the checks. */
+/** Returns all problems, most severe first, and otherwise in the order of the checks. */
 export function reasonsOf(findings: Findings, context: VerdictContext): readonly StatusReason[] {
   const reasons: StatusReason[] = [];
   storageReasons(findings, reasons);
@@ -66,7 +65,7 @@ export function verdictOf(reasons: readonly StatusReason[]): Verdict {
   return reasons[0]?.severity ?? 'well';
 }
 
-/** See `NodeStatus.settled`. What is not known is not settled. */
+/** See `NodeStatus.settled`. A missing section counts as not settled. */
 export function isSettled({ members, hints, repair, past, change, partitions }: Findings): boolean {
   if (hints === undefined || repair === undefined || past === undefined) return false;
   return (
@@ -164,10 +163,12 @@ function quorumReason({ partitions, past }: Findings, reasons: StatusReason[]): 
   );
 }
 
-/** Fewer nodes than N: nothing is amiss with any of them, and still less is to spare than was asked for. */
+/**
+ * Reports a cluster of fewer than N nodes, which has less redundancy than configured even if all are healthy.
+ */
 function copiesReason({ members, replicas }: Findings, reasons: StatusReason[]): void {
   const owners = members.filter(({ state }) => state === 'owning' || state === 'leaving').length;
-  // Of those who are on their way the change under way tells.
+  // Joining nodes are counted here, since the change in progress reports on them.
   const missing = replicas - members.length;
   if (owners === 0 || missing <= 0) return;
   reasons.push(
@@ -190,7 +191,7 @@ function memberReason(findings: Findings, member: MemberStatus, reasons: StatusR
     reasons.push(rebuildingReason(findings, member));
   }
   if (status === 'down' || status === 'left') {
-    // It serves nothing yet: that the change waits for it says all.
+    // A joining node serves nothing yet, and `change-waits` already reports it.
     if (member.state === 'joining') return;
     reasons.push(
       reason('degraded', 'member-down', id, [
@@ -221,7 +222,7 @@ function memberReason(findings: Findings, member: MemberStatus, reasons: StatusR
   }
 }
 
-/** A change under way, a reason for each member it is not done with; and those it waits for. */
+/** Reports each member that blocks the change in progress or has not settled its epoch. */
 function changeReasons(findings: Findings, reasons: StatusReason[]): void {
   const { change, members } = findings;
   if (change === undefined) return;
@@ -245,7 +246,7 @@ function changeReasons(findings: Findings, reasons: StatusReason[]): void {
     reasons.push(reason('degraded', 'change-waits', id, texts));
   }
   if (change.sinceMs < CHANGE_QUIET_MS) return;
-  // Until whoever comes is there, nobody else can be done.
+  // No other member can settle until the joining node has started.
   const isForNewcomer = change.waitsFor.some((id) => isNewcomer(change, id));
   for (const id of change.busy) {
     if (change.waitsFor.includes(id) || isForNewcomer) continue;
@@ -259,12 +260,12 @@ function changeReasons(findings: Findings, reasons: StatusReason[]): void {
   }
 }
 
-/** Whether a member is one who comes, and is not counted on yet. */
+/** Returns true if the member is a joining node that has no replicas yet. */
 function isNewcomer({ phase, nodes }: ChangeStatus, id: NodeId): boolean {
   return phase === 'enrol' && nodes.includes(id);
 }
 
-/** `the join of n4`. */
+/** Describes a change, such as `the join of n4`. */
 function changeWords({ kind, nodes, gone, cancelled }: ChangeStatus): string {
   const named = {
     join: 'join',
@@ -278,7 +279,7 @@ function changeWords({ kind, nodes, gone, cancelled }: ChangeStatus): string {
   return `the ${named[kind]} of ${whom.join(', ')}${by}${cancelled ? ', which was cancelled,' : ''}`;
 }
 
-/** What a member has still to do for the change. */
+/** Describes a member's remaining work for the change. */
 function workOf({ node }: Findings, change: ChangeStatus, id: NodeId): string {
   if (change.phase === 'enrol')
     return isNewcomer(change, id) ? `${id} starts` : `${id} cannot reach ${change.nodes.join(', ')} yet`;
@@ -292,7 +293,7 @@ function workOf({ node }: Findings, change: ChangeStatus, id: NodeId): string {
   return `${id} has fetched ${partitionsDone} of ${partitions} partitions${left}`;
 }
 
-/** A member lost data: what that means here. What it has got back so far, it says itself. */
+/** Reports the impact of another member's rebuild. That member reports its own progress. */
 function rebuildingReason(findings: Findings, { id, rebuildingMs }: MemberStatus): StatusReason {
   const { count, onRebuilding } = findings.partitions;
   const share = Math.max(1, Math.round((onRebuilding / count) * 100));
@@ -305,7 +306,7 @@ function rebuildingReason(findings: Findings, { id, rebuildingMs }: MemberStatus
   ]);
 }
 
-/** What helps a node to become whole: every replica has to be there. */
+/** Returns the recommended action for a rebuild, which needs every replica. */
 function untilWhole({ members }: Findings, id: NodeId): string {
   const absent = members.filter((member) => member.id !== id && !member.reachable).map((member) => member.id);
   return absent.length === 0
@@ -313,7 +314,9 @@ function untilWhole({ members }: Findings, id: NodeId): string {
     : `start ${absent.join(', ')}: the rebuild completes only after anti-entropy with every replica`;
 }
 
-/** Full is critical where keys are served only because somebody stands in; else what does not fit is only late. */
+/**
+ * A full hint quota is critical if some partitions depend on fallback nodes. Otherwise it only delays repair.
+ */
 function hintReasons({ node, hints, members, partitions }: Findings, reasons: StatusReason[]): void {
   if (hints === undefined) return;
   for (const { target, bytes } of hints.targets) {
@@ -337,7 +340,7 @@ function hintReasons({ node, hints, members, partitions }: Findings, reasons: St
   }
 }
 
-/** Looked into by `src/node/handoff/hint-repair.ts`; what another copy made up for is not counted any more. */
+/** Reports damaged hints that `src/node/handoff/hint-repair.ts` has not resolved. */
 function unreadableReason({ node, hints }: Findings, reasons: StatusReason[]): void {
   if (hints === undefined || hints.unreadable === 0) return;
   const { unreadable } = hints;
@@ -352,7 +355,7 @@ function unreadableReason({ node, hints }: Findings, reasons: StatusReason[]): v
 
 function lagReasons({ node, members }: Findings, reasons: StatusReason[]): void {
   for (const { id, lagMs, status, rebuildingMs } of members) {
-    // Of one that is rebuilt that was said already.
+    // A rebuilding member has already been reported.
     if (status !== 'alive' || rebuildingMs > 0 || lagMs <= LAG_LIMIT_MS || id === node) continue;
     reasons.push(
       reason('degraded', 'lag-high', id, [
@@ -408,7 +411,7 @@ function horizonReason({ horizon, members }: Findings, reasons: StatusReason[]):
   );
 }
 
-/** Keys that clients write again and again without the context they read. */
+/** Reports keys that clients keep writing without passing back the causal context. */
 function siblingsReason({ siblings }: Findings, reasons: StatusReason[]): void {
   if (siblings === undefined) return;
   const { refused, refusedAgoMs, refusedPrefix, refusedWhy, valuesMax, valuesMost, valuesMostPrefix } =

@@ -1,9 +1,11 @@
 /**
- * Recovery from a wall clock that was set back: raises the timestamp offset, and adopts the offsets of peers.
+ * Recovers from a wall clock that was set back, by raising the timestamp offset and adopting the offsets of
+ * peers.
  *
- * A node whose clock is behind a timestamp that it has already used cannot write: a new timestamp would either lose against older
- * writes or be refused by its peers as too far ahead. If that lasts and its peers do not contradict its clock, the node raises the
- * offset of the whole cluster to close the gap (`docs/internals/clocks.md`).
+ * A node whose clock is behind a timestamp that it has already used cannot write: a new timestamp would
+ * either lose to older writes or be rejected by peers as too far ahead. If that lasts and its peers do not
+ * contradict its clock, the node raises the whole cluster's offset to close the gap
+ * (`docs/internals/clocks.md`).
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -15,23 +17,32 @@ import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import { clockSetBackMs, type NodeContext, timestampNow } from '../shared/context.ts';
 
-/** The offset is raised after this time, milliseconds: a small step passes by itself, and a node that just started measures its peers' clocks. */
+/**
+ * Delay before the offset is raised, in milliseconds. It lets a small step pass, and lets a node that just
+ * started measure its peers' clocks.
+ */
 const patienceMs = 3000;
 
 export class ClockRecovery implements FamilyHandler {
   readonly family: number = FAMILY_CLOCKS;
   readonly #context: NodeContext;
   readonly #timestampUsed: () => number;
-  /** Monotonic time since which the clock is behind and not contradicted by peers. */
+  /** Monotonic time since which the clock has been behind and not contradicted by peers. */
   #behindSince: number | undefined = undefined;
 
-  /** @param timestampUsed the greatest timestamp in use outside rows: in fences, closed hints and policies */
+  /**
+   * @param timestampUsed returns the greatest timestamp in use outside rows: in fences, the hint watermark
+   *   and policies
+   */
   constructor(context: NodeContext, timestampUsed: () => number) {
     this.#context = context;
     this.#timestampUsed = timestampUsed;
   }
 
-  /** A member whose release knows no offset, and would refuse all rows once it is raised. A member that was never reached counts as upgraded. */
+  /**
+   * A member whose release does not support the offset, and would reject all rows if it rose. A member that
+   * was never reached counts as upgraded.
+   */
   get olderMember(): NodeId | undefined {
     for (const { version, member } of this.#context.links.all())
       if (version > 0 && version < TIMESTAMP_OFFSET_PROTOCOL) return member.id;
@@ -49,7 +60,7 @@ export class ClockRecovery implements FamilyHandler {
     }
     this.#behindSince ??= now;
     if (now - this.#behindSince < patienceMs || this.olderMember !== undefined) return;
-    // The margin puts the peers' timestamps above the gap too, whose clocks may be that much behind ours.
+    // The margin also covers peers whose clocks are behind ours by up to the allowed offset.
     const stepMs = Math.ceil(behindMs) + limits.clockOffsetMaxMs;
     const since = Math.floor(timestampNow(context) + behindMs);
     this.#raise(identity.offset.ms + stepMs, since, context.self);

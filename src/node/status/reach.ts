@@ -1,22 +1,24 @@
 /**
- * Which part of the data this node can serve now: how many partitions have enough live replicas, in its
- * view, for a read and a write. Health, metrics and CLUSTER INFO all tell this one figure.
+ * Partition availability as this node sees it: how many partitions have enough live replicas for a read and a
+ * write. The health check, the metrics and CLUSTER INFO all report this result.
  */
 
 import { isLinearizable, type Policy, quorumOf } from '../../coordinator/policy.ts';
 import type { NodeApi } from '../api/api.ts';
 
 /**
- * How many partitions fall short, by the default policy's R or W, whichever is more. A replica that lost its
- * disk takes writes and answers no reads of what it has not got back; a node knows of itself what that is, and
- * of the others only whether there is any. A partition counts once, under the first that is true.
+ * Counts of partitions that fall short of the default policy's R or W, whichever is greater. Each partition
+ * counts in at most one field.
+ *
+ * A replica that lost its disk accepts writes but serves no reads of partitions that it has not rebuilt. A
+ * node knows which those are for itself; of its peers it knows only whether they are rebuilding.
  */
 export interface Reach {
-  /** Requests fail: too few nodes are reachable, stand-ins included where the policy admits them. */
+  /** Requests fail: too few nodes are reachable, even with the fallback nodes that the policy allows. */
   readonly withoutQuorum: number;
-  /** Requests are answered, and only because stand-ins make up for replicas that are not reachable. */
+  /** Requests reach a quorum only with fallback nodes. */
   readonly onStandIns: number;
-  /** Reads are answered as far as a member that is being rebuilt has got the partition back, and fail else. */
+  /** Reads succeed only if a rebuilding member has already recovered the partition. */
   readonly onRebuilding: number;
 }
 
@@ -34,14 +36,14 @@ export function reachOf(node: NodeApi): Reach {
   return { withoutQuorum, onStandIns, onRebuilding };
 }
 
-/** Who is there, under the default policy. */
+/** Classifies partitions by the live members and the default policy. */
 class Surroundings {
   readonly #node: NodeApi;
   readonly #policy: Policy;
   readonly #isLinearizable: boolean;
   readonly #live: Set<string> = new Set();
   readonly #rebuilding: Set<string> = new Set();
-  /** Live owners of anything, but those that are about to go: they may stand in where they are no owners. */
+  /** Candidate fallback nodes: the live members that hold replicas and are not leaving. */
   readonly #standIns: readonly string[];
 
   constructor(node: NodeApi) {
@@ -58,7 +60,7 @@ class Surroundings {
     this.#standIns = owners.filter((id) => this.#live.has(id) && topology.next.has(id));
   }
 
-  /** How a partition is served: at all, and if so only just. */
+  /** Returns a partition's availability. */
   look(partition: number): 'well' | 'stand-ins' | 'rebuilding' | 'lost' {
     const { topology } = this.#node;
     const list = topology.read.preferenceListOfPartition(partition);
@@ -68,7 +70,7 @@ class Surroundings {
     const r = quorumOf(this.#policy.r, list.length);
     const quorum = Math.max(r, quorumOf(this.#policy.w, list.length));
     const { reachable, answering, doubtful } = this.#count(partition, list);
-    // While it moves, a write needs W of the second list too.
+    // During rebalancing, a write also needs W replicas of the second set.
     const needed = second === undefined ? 0 : quorumOf(this.#policy.w, second.length);
     const reached = second?.filter((id) => this.#live.has(id)).length ?? 0;
     if (reachable >= quorum && answering - doubtful >= r && reached >= needed) return 'well';

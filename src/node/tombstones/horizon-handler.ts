@@ -1,10 +1,10 @@
 /**
- * The horizon handler: raises the tombstone horizon of each partition whose first replica this node is, and
- * takes part in the rounds of others. `src/node/tombstones/horizon-round.ts` says what a round is and why it is safe.
+ * Tombstone collection: raises the horizon of each partition whose first replica is this node, and takes part
+ * in other nodes' rounds. `src/node/tombstones/horizon-round.ts` describes a round and why it is safe.
  *
- * Every so often it tries to raise the horizon of a partition: all replicas must be there and whole, and no member may
- * hold a hint from before. If that failed for hours, it raises an alarm that names the member who holds it up: until
- * that one comes back (or is removed) tombstones pile up, which costs space and nothing else.
+ * Each partition is tried once per interval. All replicas must be live and ready, and no member may hold an
+ * older hint. If a horizon stalls for hours, an alarm names the blocking member. Tombstones accumulate until
+ * that member returns or is removed, which only costs space.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -31,48 +31,51 @@ import type { NodeContext } from '../shared/context.ts';
 import { timestampNow } from '../shared/context.ts';
 import { HorizonRound } from './horizon-round.ts';
 
-/** What a comparison of one partition with one peer found. */
+/** The result of comparing one partition with one peer. */
 export interface ComparedPartition {
-  /** Least stamp time of the winners among rows that differed and were exchanged; Infinity if none did. */
+  /** The lowest timestamp time among the winning versions of differing rows; Infinity if none differed. */
   readonly oldestDifferenceTime: number;
 }
 
-/** What the handler needs of its neighbours. */
+/** The handler's dependencies. */
 export interface HorizonNeighbours {
-  /** Compares a partition with a peer and exchanges what differs. */
+  /** Compares a partition with a peer and exchanges the differences. */
   compare(
     partition: number,
     peer: NodeId,
     done: (error: CodedError | undefined, compared: ComparedPartition | undefined) => void,
   ): void;
-  /** The time up to which a member holds no hints and takes none; 0 while it is not known. */
+  /** Returns a member's hint watermark; 0 if unknown. */
   hintsClosedUpToOf(member: NodeId): number;
-  /** Whether this node holds all of the partition that it ever acknowledged. */
+  /** Returns true if this node holds every write to the partition that it acknowledged. */
   isWhole(partition: number): boolean;
-  /** Whether most other members' clocks agree with ours now. */
+  /** Returns true if most other members' clocks currently agree with ours. */
   isClockConfirmed(): boolean;
 }
 
 /** For status, INFO and metrics. */
 export interface HorizonStatus {
-  /** Age of the least horizon among the partitions this node leads, milliseconds; since start if none yet. */
+  /**
+   * Age of the oldest horizon among the partitions that this node leads, in milliseconds; the uptime if it
+   * never rose.
+   */
   readonly ageMs: number;
   /** Partitions this node leads whose horizon is older than `horizonAlarmMs`. */
   readonly held: number;
-  /** Who holds the longest-held one, and why; empty when nothing is held. */
+  /** The member that blocks the oldest horizon, and why; empty if none does. */
   readonly heldBy: NodeId;
   readonly reason: string;
-  /** Rounds that raised a horizon, and those that did not, since start. */
+  /** Successful and aborted rounds since startup. */
   readonly raised: number;
   readonly abandoned: number;
 }
 
-/** Rounds under way at a time, and those begun together. */
+/** Maximum concurrent rounds, and rounds started together. */
 const roundsMax = 8;
 const handfulMax = 4;
-/** A step of a round may take so long, milliseconds. */
+/** Timeout for one step of a round, in milliseconds. */
 const stepTimeoutMs = 10_000;
-/** A horizon is raised by at least so much, or it is not worth a round, as a share of the margin. */
+/** The minimum advance that justifies a round, as a share of the margin. */
 const worthShare = 0.25;
 const movesReason = 'the partition is being rebalanced';
 
@@ -80,11 +83,11 @@ interface Underway {
   readonly id: number;
   readonly round: HorizonRound;
   stepDeadline: number;
-  /** What had come and gone behind our fence when the proof began: see `Horizons.changesBehindFence`. */
+  /** The value of `Horizons.changesBehindFence` when the proof began. */
   changesBehind: number | undefined;
 }
 
-/** The fence this run raised for a round, so that only its own commit is believed. */
+/** The round for which this run raised a fence. Only that round's commit is accepted. */
 interface Fenced {
   readonly leader: NodeId;
   readonly id: number;
@@ -95,7 +98,7 @@ export class HorizonHandler implements FamilyHandler {
   readonly family: number = FAMILY_HORIZON;
   readonly #context: NodeContext;
   readonly #neighbours: HorizonNeighbours;
-  /** Partitions this node leads, and when the horizon of each last rose (monotonic). */
+  /** The partitions that this node leads, and the monotonic time at which each horizon last rose. */
   #led: readonly number[] = [];
   readonly #risenAt: Float64Array;
   readonly #holders: Map<number, { readonly heldBy: NodeId; readonly reason: string }> = new Map();
@@ -125,8 +128,8 @@ export class HorizonHandler implements FamilyHandler {
   }
 
   /**
-   * Owners changed. A round proves something of the replicas it began with: those of partitions that move, or that
-   * have other replicas now, are given up, and no commit of such a round is believed.
+   * Follows a topology change. A round's proof holds only for the replicas with which it began, so the rounds
+   * of partitions that are moving or have moved are aborted, and their commits are ignored.
    */
   topologyChanged(before: Topology, topology: Topology): void {
     const { self, now } = this.#context;
@@ -174,7 +177,7 @@ export class HorizonHandler implements FamilyHandler {
       this.#abandon(underway, peer ?? this.#context.self, 'it did not answer in time');
     }
     if (this.#led.length === 0 || now < this.#nextAt) return;
-    // The partitions' rounds are spread over the interval, a handful at a time: they share frames and commits.
+    // Rounds are spread over the interval in small groups, which share frames and write batches.
     const handful = Math.min(handfulMax, this.#led.length);
     this.#nextAt = now + (this.#context.limits.horizonIntervalMs * handful) / this.#led.length;
     for (let i = 0; i < handful && this.#underway.size < roundsMax; i++) {
@@ -183,7 +186,7 @@ export class HorizonHandler implements FamilyHandler {
     this.#alarm(now);
   }
 
-  /** Begins a round for a partition, if everybody is there and it is worth one. */
+  /** Starts a round for a partition, if all replicas are available and the horizon would advance enough. */
   #begin(partition: number): void {
     for (const { round } of this.#underway.values()) if (round.partition === partition) return;
     const { self, replica, limits, topology } = this.#context;
@@ -209,7 +212,7 @@ export class HorizonHandler implements FamilyHandler {
     this.#enter(underway);
   }
 
-  /** Why no round can begin for a partition, or undefined. */
+  /** Returns the member and reason that prevent a round, or undefined. */
   #hindrance(
     partition: number,
     peers: readonly NodeId[],
@@ -219,7 +222,7 @@ export class HorizonHandler implements FamilyHandler {
       return { heldBy: self, reason: 'it lost data and is still rebuilding' };
     if (!this.#neighbours.isClockConfirmed())
       return { heldBy: self, reason: 'its clock disagrees with most other nodes' };
-    // Whoever a change goes on without is a member again if that is cancelled, with the hints it kept.
+    // A member declared gone is reinstated, with its hints, if the change is cancelled.
     const [lost] = topology.lost;
     if (lost !== undefined)
       return { heldBy: lost.id, reason: 'a membership change that excludes it can still be cancelled' };
@@ -227,7 +230,7 @@ export class HorizonHandler implements FamilyHandler {
     return away === undefined ? undefined : { heldBy: away, reason: 'it is unavailable' };
   }
 
-  /** The greatest time a horizon could rise to now, and the member whose hints keep it lower, if any. */
+  /** Returns the highest possible horizon, and the member whose hint watermark limits it, if any. */
   #timeReachable(): { readonly time: number; readonly holder: NodeId } {
     let time = timestampNow(this.#context) - this.#context.limits.horizonMarginMs;
     let holder: NodeId = '';
@@ -251,15 +254,15 @@ export class HorizonHandler implements FamilyHandler {
     this.#underway.delete(underway.id);
   }
 
-  /** Does what the round's step asks for. */
+  /** Executes the round's current step. */
   #enter(underway: Underway): void {
     const { round } = underway;
     underway.stepDeadline = this.#context.now() + stepTimeoutMs;
     const changesBehind = this.#context.replica.horizons.changesBehindFence(round.partition);
     if (round.step === 'prove') underway.changesBehind = changesBehind;
     else if (round.step === 'commit' && changesBehind !== (underway.changesBehind ?? changesBehind)) {
-      // The replicas are compared with us one after the other: a row that another comparison brought in
-      // between was seen with the later ones and not with the earlier.
+      // Replicas are compared one after another, so a row that arrived in between was checked against the
+      // later replicas only.
       this.#abandon(underway, this.#context.self, 'a row was exchanged during verification');
       return;
     }
@@ -286,7 +289,7 @@ export class HorizonHandler implements FamilyHandler {
     }
   }
 
-  /** Whether a round is under way and still in a step: answers to an earlier one come too late. */
+  /** Returns true if the round is still active and in this step. Replies to earlier steps are ignored. */
   #isIn(underway: Underway, step: HorizonRound['step']): boolean {
     return this.#underway.has(underway.id) && underway.round.step === step;
   }
@@ -325,7 +328,7 @@ export class HorizonHandler implements FamilyHandler {
     this.#raiseHorizon(round.partition, round.time);
     for (const peer of round.peers) {
       const writer = context.links.writerTo(peer);
-      // Whoever does not hear of it learns it when it is compared with.
+      // A replica that misses the commit catches up through anti-entropy.
       if (writer !== undefined) writeHorizon(writer, id, round.partition, round.time);
     }
     round.committed();
@@ -336,7 +339,7 @@ export class HorizonHandler implements FamilyHandler {
   }
 
   #raiseHorizon(partition: number, time: number): void {
-    // Not durable yet when it counts: should it be forgotten, it is learned again like any peer's.
+    // The horizon takes effect before it is durable. If it is lost, anti-entropy restores it from a peer.
     this.#context.replica.raiseHorizon(partition, time, { stored: () => {} }, timestampNow(this.#context));
   }
 
@@ -385,7 +388,7 @@ export class HorizonHandler implements FamilyHandler {
     });
   }
 
-  /** Why we do not raise our fence: an index into `FENCE_REFUSALS`. */
+  /** Returns the reason for rejecting a fence, as an index into `FENCE_REFUSALS`, or undefined. */
   #fenceRefusal(partition: number, time: number): number | undefined {
     const { self, limits, topology } = this.#context;
     const isReplica = this.#table.preferenceListOfPartition(partition).includes(self);
@@ -395,7 +398,10 @@ export class HorizonHandler implements FamilyHandler {
     return time > timestampNow(this.#context) - limits.horizonMarginMs / 2 ? 0 : undefined;
   }
 
-  /** Whether a row from before `time` is in a redo record, and perhaps among nobody's rows yet. */
+  /**
+   * Returns true if a pending consensus record holds a row at or below `time`, which no replica may have
+   * applied yet.
+   */
   #isOpenBehind(partition: number, time: number): boolean {
     const { records, replica } = this.#context;
     const { slotFirst, slotEnd } = replica.horizons.slotsOf(partition);
@@ -403,8 +409,8 @@ export class HorizonHandler implements FamilyHandler {
   }
 
   /**
-   * All replicas proved equal. Believed only of the round that this run raised its fence for: a node that
-   * got an older copy of its disk in between was not part of the proof.
+   * Handles a commit. It is accepted only for the round for which this run raised its fence, since a node
+   * that restarted from an older disk image was not part of the proof.
    */
   #horizon(link: Link, id: number, partition: number, time: number): void {
     const fenced = this.#fenced.get(partition);
@@ -412,7 +418,7 @@ export class HorizonHandler implements FamilyHandler {
     if (isOurs) this.#raiseHorizon(partition, time);
   }
 
-  /** Names who holds up a horizon for too long, once an hour. */
+  /** Raises an alarm for a stalled horizon, at most once an hour. */
   #alarm(now: number): void {
     if (now < this.#alarmAt) return;
     const { ageMs, held, heldBy, reason } = this.status;
@@ -429,7 +435,7 @@ export class HorizonHandler implements FamilyHandler {
   }
 }
 
-/** Whether two tables give a partition to the same nodes, in the same order. */
+/** Returns true if both tables give a partition the same replicas in the same order. */
 function haveSameOwners(one: Table, other: Table, partition: number): boolean {
   if (one === other) return true;
   const list = other.preferenceListOfPartition(partition);

@@ -1,14 +1,17 @@
 /**
- * One attempt to raise the tombstone horizon of one partition, as a value: which step comes next, given
- * what the replicas answered. No messages, no time in here.
+ * The state machine of one attempt to raise a partition's tombstone horizon. It chooses the next step from
+ * the replicas' replies, and has no I/O or timers.
  *
- * First all replicas compare and exchange what differs (*settle*); then each raises its fence, so that it takes no late
- * rows of before that time (*fence*); then they compare once more (*prove*); if all are equal, that time is the new
- * horizon (*commit*), and tombstones from before need not be kept. Should anything differ, or anybody be missing, the
- * horizon stays and the next attempt begins anew; a fence that was raised stays, which is harmless.
+ * 1. *settle*: the replicas run anti-entropy.
+ * 2. *fence*: each raises its fence, and from then on rejects late rows at or below that time.
+ * 3. *prove*: they compare again.
+ * 4. *commit*: if all are equal, that time becomes the horizon, and older tombstones may be collected.
  *
- * Why equal after the fence means equal for ever: behind the fence a replica takes a row only from another
- * replica that holds it, so a row that none of them holds cannot appear any more.
+ * A difference or a missing replica aborts the round. The horizon is unchanged, and any raised fence stays,
+ * which is harmless.
+ *
+ * Equality after the fence is permanent: behind its fence, a replica accepts a row only from another replica
+ * that holds it, so a row that none holds cannot appear.
  */
 
 import type { NodeId } from '../../ports/transport.ts';
@@ -17,12 +20,12 @@ export type HorizonStep = 'settle' | 'fence' | 'prove' | 'commit' | 'done' | 'ab
 
 export class HorizonRound {
   readonly partition: number;
-  /** The horizon aimed at: a time of row stamps, milliseconds. */
+  /** The target horizon, in timestamp milliseconds. */
   readonly time: number;
   /** The other replicas. */
   readonly peers: readonly NodeId[];
   step: HorizonStep = 'settle';
-  /** Why it was abandoned, and the member it was for. */
+  /** Why the round was aborted, and the member responsible. */
   reason = '';
   heldBy: NodeId = '';
   readonly #heard: Set<NodeId> = new Set();
@@ -38,19 +41,20 @@ export class HorizonRound {
     return this.step === 'done' || this.step === 'abandoned';
   }
 
-  /** Peers this step still waits for. */
+  /** Peers that have not replied in this step. */
   get missing(): NodeId[] {
     return this.peers.filter((peer) => !this.#heard.has(peer));
   }
 
   /**
-   * A comparison with a peer is complete.
-   * @param oldestDifference least stamp time of the winners among rows that differed; Infinity if none did
-   * @returns whether the step is complete
+   * Records a completed comparison with a peer.
+   * @param oldestDifference the lowest timestamp time among the winning versions of differing rows; Infinity
+   *   if none differed
+   * @returns true if the step is complete
    */
   compared(peer: NodeId, oldestDifference: number): boolean {
     if (this.step !== 'settle' && this.step !== 'prove') return false;
-    // What is newer than the horizon aimed at is of no concern: it will not be collected.
+    // Differences above the target horizon do not matter, since those rows will not be collected.
     if (this.step === 'prove' && oldestDifference <= this.time) {
       this.abandon(peer, 'a row differed');
       return false;
@@ -58,13 +62,18 @@ export class HorizonRound {
     return this.#hear(peer);
   }
 
-  /** A replica (ourselves included, as '') raised its fence durably. @returns whether the step is complete */
+  /**
+   * Records that a replica ('' for this node) raised its fence durably. @returns true if the step is complete
+   */
   fenced(peer: NodeId): boolean {
     if (this.step !== 'fence') return false;
     return this.#hear(peer);
   }
 
-  /** Our own fence counts as well as the peers'. */
+  /**
+   * Counts a reply and advances the step once all have arrived. The fence step also waits for the local
+   * fence.
+   */
   #hear(peer: NodeId): boolean {
     this.#heard.add(peer);
     if (this.missing.length > 0 || (this.step === 'fence' && !this.#heard.has(''))) return false;
@@ -79,7 +88,7 @@ export class HorizonRound {
     return 'commit';
   }
 
-  /** A replica is away, refused or did not answer. */
+  /** Aborts the round, for example because a replica is unavailable, rejected a step or timed out. */
   abandon(peer: NodeId, reason: string): void {
     if (this.isOver) return;
     this.step = 'abandoned';

@@ -1,11 +1,10 @@
 /**
- * What is waited for before an epoch that some members have no part in goes into force.
+ * Delays the installation of an epoch that drops members, so that they leave gracefully.
  *
- * Those who stay do not cut the connection before they have seen that whoever goes knows that it goes; and whoever goes
- * waits until all who stay know the epoch. It lets its own requests end, shows the number of the new epoch to
- * everybody, and stays an owner of the epoch before, whose word counts: some members take longer to learn the new epoch
- * than others, and until then they cannot do without it where all owners are needed (W=N, or N=1). Nobody waits for
- * ever.
+ * A remaining member keeps its connections until the departing members know the epoch. A departing member
+ * finishes its own requests, announces the new epoch number, and keeps serving as a replica of the previous
+ * epoch until the remaining members know the new one. Slower members need it until then for requests that
+ * involve all replicas (W=N or N=1). Every wait has a timeout.
  */
 
 import type { Topology } from '../../topology/topology.ts';
@@ -14,21 +13,21 @@ import type { NodeContext } from '../shared/context.ts';
 import type { TopologyWatch } from './topology-watch.ts';
 
 /**
- * Those who go have so long to say that they know, and then stay so long at most with those who do not know yet,
- * milliseconds.
+ * How long departing members have to confirm the epoch, and how long they then wait for the remaining
+ * members. Milliseconds.
  */
 const goodbyeMs = 2000;
-/** Those who go are told again this often, milliseconds. */
+/** Interval for resending the epoch to departing members, in milliseconds. */
 const goodbyeAgainMs = 300;
-/** Requests under way have so long to end at a node that goes, milliseconds; less than `goodbyeMs`. */
+/** How long a departing node lets its requests finish, in milliseconds. Less than `leaveTimeoutMs`. */
 const finishMs = 1200;
 
-/** A later epoch on its way into force. */
+/** A later epoch that is not yet installed. */
 export interface Coming {
   readonly topology: Topology;
   readonly value: Uint8Array;
   isStored: boolean;
-  /** Monotonic time at which it was made durable, or the first try failed. */
+  /** Monotonic time at which it became durable; 0 before. */
   storedAt: number;
   storeAgainAt: number;
 }
@@ -37,25 +36,25 @@ export class GracefulLeave {
   readonly #context: NodeContext;
   readonly #watch: TopologyWatch;
   readonly #isBusy: () => boolean;
-  /** What those who go are told next, and when. */
+  /** The epoch last sent to departing members, and when to resend it. */
   #told: Coming | undefined = undefined;
   #tellAt = 0;
-  /** Monotonic time since which this node, which goes, shows the number; undefined before. */
+  /** Monotonic time at which this node, if departing, announced the new epoch number. */
   #shownAt: number | undefined = undefined;
 
-  /** @param isBusy whether requests are under way that clients wait for */
+  /** @param isBusy returns true while client requests are in flight */
   constructor(context: NodeContext, watch: TopologyWatch, isBusy: () => boolean) {
     this.#context = context;
     this.#watch = watch;
     this.#isBusy = isBusy;
   }
 
-  /** This node has shown that it goes: there is no way back, and it begins nothing any more. */
+  /** True once this node has announced its departure. That is irreversible, and it starts no new work. */
   get isGoing(): boolean {
     return this.#shownAt !== undefined;
   }
 
-  /** Whether an epoch that is durable here may go into force, as far as those are concerned who go by it. */
+  /** Returns true if a stored epoch may be installed, as far as departing members are concerned. */
   isOver(coming: Coming, now: number): boolean {
     const { topology, storedAt, value } = coming;
     if (!topology.has(this.#context.self)) return this.#mayGo(coming, now);
@@ -81,7 +80,7 @@ export class GracefulLeave {
     return now - this.#shownAt >= goodbyeMs || this.#unaware(topology, true).length === 0;
   }
 
-  /** Those who are reached and do not show an epoch yet: of those who stay with it, or of those who go. */
+  /** Returns the connected members, either remaining or departing, that have not reported the epoch yet. */
   #unaware(topology: Topology, staying: boolean): Link[] {
     const { epoch } = topology;
     return [...this.#context.links.all()].filter((link) => {

@@ -1,13 +1,13 @@
 /**
- * The driver of the topology: takes what is asked of it, and proposes the next epoch when everybody is done with the one
- * before. Both end in a proposal, one at a time.
+ * Drives topology changes: proposes the first epoch of each requested change, and the next epoch whenever all
+ * members have settled the current one. It makes one proposal at a time.
  *
- * People ask for changes: each request is answered when the first epoch of the change is in force, or somebody else's was.
- * By the clock the driver looks whether every member has finished with an epoch; then one of the live members proposes the
- * next, and the others, each a little later, if nothing comes of it.
+ * A request is answered when the first epoch of its change is installed, or when a competing change prevents
+ * it. On each tick the driver checks whether all members have settled. The first live member then proposes
+ * the next epoch, and the others follow after staggered delays if it fails.
  *
- * The one rule that must not be broken is kept here: nothing is proposed before every member knows, durably, the
- * epoch in force (docs/internals/topology.md).
+ * This file enforces the central invariant: no epoch is proposed until every member has durably stored the
+ * current one (docs/internals/topology.md).
  */
 
 import { CodedError } from '../../base/errors.ts';
@@ -34,40 +34,40 @@ import type { NodeContext } from '../shared/context.ts';
 import { doAllKnowEpoch, knowsEpoch } from '../shared/known-epoch.ts';
 import { TopologyProposal } from './topology-proposal.ts';
 
-/** What is asked is answered after so long, milliseconds, with an error if need be. */
+/** Request timeout, in milliseconds. */
 const askMaxMs = 10_000;
-/** Members that do not know the epoch in force yet have so long to tell, milliseconds. */
+/** How long a request waits for members to confirm the current epoch, in milliseconds. */
 const patienceMs = 3000;
-/** Requests at a time; they are taken one after the other. */
+/** Maximum queued requests. They are processed one at a time. */
 const askedMax = 16;
-/** The next epoch is proposed by the first live member at once, by each further one so much later, milliseconds. */
+/** The first live member proposes immediately, and each further one this many milliseconds later. */
 const rankDelayMs = 500;
-/** A proposal of the next epoch is given up after so long, milliseconds, and made again after a pause. */
+/** Timeout for proposing the next epoch, and the delay before a retry, in milliseconds. */
 const proposalMaxMs = 5000;
 const proposeAgainMs = 1000;
-/** One that cannot be made is tried again after so long, milliseconds. */
+/** Retry delay if no valid next epoch can be computed, in milliseconds. */
 const cannotProposeMs = 60_000;
 
-/** What the driver needs of its handler. */
+/** The driver's interface to the topology handler. */
 export interface DriverActions {
-  /** Puts the question to a member, this node among them. */
+  /** Sends a Paxos request to a member, which may be this node. */
   prepare(to: NodeId, epoch: number, ballot: Ballot): void;
   accept(to: NodeId, epoch: number, ballot: Ballot, value: Uint8Array): void;
-  /** An epoch was chosen. `value` is its bytes. */
+  /** Called when an epoch has been chosen. `value` is its encoding. */
   chosen(topology: Topology, value: Uint8Array): void;
-  /** The epoch for which nothing is left to do here, durably. */
+  /** Returns the latest epoch that this node has durably settled. */
   settledEpoch(): number;
-  /** Why nothing is taken, in words; undefined if it is. */
+  /** Returns the reason why this node rejects requests, or undefined. */
   refusal(): string | undefined;
-  /** Whether a later epoch is on its way into force: nothing is proposed until then. */
+  /** Returns true while a later epoch awaits installation. Nothing is proposed meanwhile. */
   isComing(): boolean;
-  /** Whether this node votes again once there are later epochs, and not before. */
+  /** Returns true if this node abstains from voting until later epochs exist. */
   mustRenew(): boolean;
-  /** What this node voted for as the next epoch, if anything. */
+  /** Returns the value that this node accepted for the next epoch, if any. */
   voted(): Uint8Array | undefined;
 }
 
-/** What a request makes of a topology: computed once, since owners are placed anew. */
+/** The result of applying a request to a topology, cached because replica placement is expensive. */
 interface Draft {
   readonly of: Topology;
   readonly transition: Transition;
@@ -81,11 +81,11 @@ interface Asked {
   readonly deadline: number;
   readonly patienceUntil: number;
   warnings: readonly string[];
-  /** What it would make of which topology. */
+  /** The cached transition, and the topology from which it was computed. */
   draft: Draft | undefined;
-  /** Votes for it were asked for: it may be chosen whatever is answered. */
+  /** ACCEPT was sent for it, so it may be chosen even if the request fails. */
   isUncertain: boolean;
-  /** Whom it waits for, for the error that says so. */
+  /** The members that it waits for, for the error message. */
   waitsFor: readonly NodeId[];
 }
 
@@ -95,12 +95,12 @@ export class TopologyDriver {
   readonly #actions: DriverActions;
   readonly #asked: Asked[] = [];
   #proposal: TopologyProposal | undefined = undefined;
-  /** Whose proposal it is; undefined for the next epoch. */
+  /** The request behind the proposal; undefined for an automatic next epoch. */
   #proposer: Asked | undefined = undefined;
-  /** Since when everybody is done with the epoch in force; no proposal of the next epoch before `#nextAt`. */
+  /** Since when the next epoch has been due. It is not proposed before `#nextAt`. */
   #dueSince: number | undefined = undefined;
   #nextAt = 0;
-  /** What was found of the epoch that was judged last. */
+  /** Cached result of `isInVain` for the topology checked last. */
   #judged: { readonly of: Topology; readonly isInVain: boolean } | undefined = undefined;
 
   constructor(context: NodeContext, random: Random, actions: DriverActions) {
@@ -132,19 +132,19 @@ export class TopologyDriver {
       waitsFor: [],
     };
     this.#asked.push(asked);
-    // What a lost majority never answers is given up for it.
+    // Abandon the current proposal, which a lost majority would never answer.
     if (request.kind === 'force') this.#endProposal();
     if (this.#proposal === undefined && !this.#actions.isComing()) this.#consider(asked, now());
   }
 
-  /** Nothing is asked, proposed or due. */
+  /** True if there is no request, proposal or change in progress. */
   get isQuiet(): boolean {
     return (
       this.#asked.length === 0 && this.#proposal === undefined && this.#context.topology.phase === 'steady'
     );
   }
 
-  /** Answers what is asked with errors: the node stops, or has left. */
+  /** Fails all queued requests, because the node is stopping or has left. */
   stop(): void {
     this.#proposal = undefined;
     this.#proposer = undefined;
@@ -160,7 +160,7 @@ export class TopologyDriver {
     if (this.#proposal === undefined) this.#proposeNext(now);
   }
 
-  /** Another epoch is in force. */
+  /** Called after a new epoch is installed. */
   topologyChanged(now: number): void {
     const { epoch } = this.#context.topology;
     if (this.#proposal !== undefined && this.#proposal.epoch <= epoch) this.#endProposal();
@@ -169,7 +169,7 @@ export class TopologyDriver {
     for (const asked of [...this.#asked]) if (this.#proposal === undefined) this.#consider(asked, now);
   }
 
-  /** A member answered a question about an epoch. */
+  /** Handles an acceptor's reply. */
   answered(from: NodeId, epoch: number, answer: AcceptorAnswer): void {
     const proposal = this.#proposal;
     if (proposal === undefined || proposal.epoch !== epoch) return;
@@ -207,9 +207,9 @@ export class TopologyDriver {
     }
   }
 
-  // What is asked.
+  // Requested changes.
 
-  /** Answers what is asked, or proposes it, or lets it wait. */
+  /** Answers a request, proposes it, or leaves it queued. */
   #consider(asked: Asked, now: number): void {
     const { topology } = this.#context;
     try {
@@ -219,7 +219,7 @@ export class TopologyDriver {
       }
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      // Ours may be the one that is under way.
+      // The change in progress may be this request's own.
       if (topology.change?.id === asked.changeId) this.#succeed(asked);
       else this.#answer(asked, error);
       return;
@@ -242,13 +242,17 @@ export class TopologyDriver {
     else if (this.#mayBegin(asked, next, now)) this.#propose(next, asked.deadline, asked);
   }
 
-  /** Whether everybody who takes part afterwards knows the epoch in force; if not, the request waits or fails. */
+  /**
+   * Returns true if all members that take part know the current epoch. Otherwise the request waits or fails.
+   */
   #mayBegin(asked: Asked, next: Topology, now: number): boolean {
     const { topology } = this.#context;
     const { request } = asked;
-    // Back to the owners of before: compatible with the epoch before this one too, so whoever missed this may miss it.
+    // A return to the former replica sets is also compatible with the previous epoch, so members may skip the
+    // current one.
     if (request.kind === 'cancel' && next.phase === 'steady' && !mayFollowSwitch(topology)) return true;
-    // The same owners before and after: who comes, and may never, needs not know of it.
+    // Replica sets do not change in `enrol`, so a joining node, which may never start, need not know the
+    // epoch.
     const expected = topology.phase === 'enrol' ? topology.newcomers : [];
     const lost = request.kind === 'remove' ? request.ids : request.kind === 'replace' ? [request.id] : [];
     asked.waitsFor = topology.members
@@ -268,7 +272,7 @@ export class TopologyDriver {
     return false;
   }
 
-  /** Whether those who are said to be gone do not answer any more; if one does, the request waits or fails. */
+  /** Returns true if no member declared gone is live. Otherwise the request waits or fails. */
   #areLost(asked: Asked, next: Topology, now: number): boolean {
     const { topology, links } = this.#context;
     const gone = next.change?.gone ?? [];
@@ -291,7 +295,7 @@ export class TopologyDriver {
     return link !== undefined && links.view(link, now()).settledEpoch >= topology.epoch;
   }
 
-  /** Written by this node alone: the others are lost, or are told. */
+  /** Writes the epoch without a vote. Other members are either lost or will be sent it. */
   #force(asked: Asked, next: Topology): void {
     this.#context.log.write('alarm', 'topology-forced', {
       epoch: next.epoch,
@@ -337,30 +341,32 @@ export class TopologyDriver {
     if (proposal !== undefined) this.#endProposal();
   }
 
-  // Epochs that follow by themselves.
+  // Automatic epochs.
 
-  /** Whether everybody is done with the epoch in force, and another follows it by itself. */
+  /** True if the next epoch should be proposed now, without a request. */
   get #isNextDue(): boolean {
     const { topology } = this.#context;
     const { phase, change } = topology;
     const isWhole = change === undefined || topology.ghosts.length === 0;
     if (phase === 'steady' && isWhole && !this.#actions.mustRenew()) return false;
     if (this.#areSettled) return true;
-    // Nothing is waited for that leads nowhere, nor what others can vote on while they still remember how.
+    // Do not wait for members to settle if the change cannot finish, or if this node must regain its vote
+    // while the others still have theirs.
     const isUrgent =
       phase === 'steady' || this.#actions.mustRenew() || (!isWhole && this.#isInVain(topology));
     return isUrgent && doAllKnowEpoch(this.#context);
   }
 
-  /** Whether a change is under way, and nothing is left to do in its phase. */
+  /** True if a change is in progress and its current phase is complete. */
   get #areSettled(): boolean {
     const { phase, members } = this.#context.topology;
     return phase !== 'steady' && (members.every(({ id }) => this.#isSettled(id)) || this.#hasVotedForEnd);
   }
 
   /**
-   * Whether this node voted for the end of the change: that is proposed only when all have settled. A member that leaves may be the
-   * only one to learn that it was chosen, and is not there to say again that it had settled.
+   * True if this node accepted the change's last epoch, which is proposed only after all members have
+   * settled. A departing member may be the only one to learn that it was chosen, and can then no longer
+   * report that it had settled.
    */
   get #hasVotedForEnd(): boolean {
     const { phase, change } = this.#context.topology;
@@ -375,7 +381,7 @@ export class TopologyDriver {
     }
   }
 
-  /** All partitions are looked at for it: once an epoch, and not with each tick. */
+  /** Returns true if the change cannot finish. Cached per epoch, since it examines all partitions. */
   #isInVain(topology: Topology): boolean {
     if (this.#judged?.of !== topology) this.#judged = { of: topology, isInVain: isInVain(topology) };
     return this.#judged.isInVain;
@@ -390,7 +396,7 @@ export class TopologyDriver {
     return next ?? (this.#actions.mustRenew() ? renewed(topology) : undefined);
   }
 
-  /** 48 random bits. */
+  /** Returns 48 random bits. */
   #drawId(): number {
     return (this.#random.u32() & 0xffff) * 0x1_0000_0000 + this.#random.u32();
   }
@@ -412,7 +418,7 @@ export class TopologyDriver {
     }
   }
 
-  /** No epoch follows the one in force, and that is no reason to end: it is said, and tried again later. */
+  /** Logs an alarm that no next epoch can be proposed, and retries later. */
   #cannotPropose(reason: string, now: number): void {
     this.#nextAt = now + cannotProposeMs;
     this.#context.log.write('alarm', 'topology-change-stalled', {
@@ -421,7 +427,7 @@ export class TopologyDriver {
     });
   }
 
-  /** How many live members come before this one. */
+  /** The number of live members with a lower id. */
   get #rank(): number {
     const { topology, links, self } = this.#context;
     return topology.members.filter(({ id }) => id < self && links.isLive(id)).length;

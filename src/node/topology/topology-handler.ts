@@ -1,15 +1,18 @@
 /**
- * The topology handler: learns, keeps and hands on the epochs of the topology, and votes on the next one.
+ * The topology handler: learns, stores and spreads topology epochs, and votes on the next one.
  *
- * An epoch that this node is told is first stored durably, and only then in force here; every frame carries the epoch
- * of its sender, so it shows who does not know the latest yet, and that one is sent it. Epochs are proposed by the
- * driver (`topology-driver.ts`), voted on (`topology-votes.ts`) and spread (`topology-watch.ts`). The rules, and why
- * nothing is lost by them, are in docs/internals/topology.md.
+ * Every frame carries its sender's epoch, so a member that is behind is noticed and sent the latest.
+ * `topology-driver.ts` proposes epochs, `topology-votes.ts` is the Paxos acceptor, and `topology-watch.ts`
+ * spreads them. See docs/internals/topology.md for the protocol and its invariants.
  *
- * An epoch goes into force here in this order: its note is durable; those who go by it are told, and have a
- * moment to say that they know (they hear nothing from us afterwards); the node adopts it; gossip says that this
- * node knows it. A node that is not a member any more takes no requests first, finishes those under way, and stays
- * for those who do not know the epoch yet (`graceful-leave.ts`).
+ * An epoch is installed in this order:
+ * 1. It is stored durably.
+ * 2. Dropped members are sent it and given time to confirm, since this node does not talk to them afterwards.
+ * 3. The node adopts it.
+ * 4. Gossip reports that this node knows it.
+ *
+ * A node that is itself dropped first stops admitting requests, finishes those in flight, and keeps serving
+ * members that do not know the epoch yet (`graceful-leave.ts`).
  */
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
@@ -54,26 +57,26 @@ import { TopologyWatch } from './topology-watch.ts';
 export { knownTopology } from './topology-note.ts';
 
 const tickMs = 20;
-/** A note that could not be stored is handed to storage again after so long, milliseconds. */
+/** Delay before retrying if an epoch could not be stored, in milliseconds. */
 const storeAgainMs = 500;
 
-/** What the handler needs of its node. */
+/** The handler's interface to its node. */
 export interface TopologyNeighbours {
-  /** An epoch is stored with the batch of this turn: what must be durable with it is noted now. */
+  /** Called before an epoch is stored, so that related state can join the same write batch. */
   coming(topology: Topology): void;
-  /** Puts an epoch in force here; this node may be no member of it. */
+  /** Installs an epoch, which may not include this node. */
   adopt(topology: Topology): void;
-  /** Whether this node has done, durably, all that the epoch in force asks of it. */
+  /** Returns true if this node has durably completed its part of the current epoch. */
   isSettled(): boolean;
-  /** How many members did not say yet what they remember of this node's disk. */
+  /** Returns the number of members that have not answered the disk check. */
   unheard(): number;
-  /** Whether requests are under way that clients wait for. */
+  /** Returns true while client requests are in flight. */
   isBusy(): boolean;
-  /** What gossip says of this node changed. */
+  /** Called when this node's gossiped state changes. */
   factsChanged(): void;
-  /** `refusal` changed. */
+  /** Called when `rejectionReason` changes. */
   servingChanged(): void;
-  /** Asks for the end of the turn. */
+  /** Schedules the end of the event-loop iteration. */
   wake(): void;
 }
 
@@ -87,13 +90,13 @@ export class TopologyHandler implements FamilyHandler {
   readonly #driver: TopologyDriver;
   readonly #gracefulLeave: GracefulLeave;
   #coming: Coming | undefined = undefined;
-  /** The bytes of the epoch in force, once they were asked for. */
+  /** The current epoch's encoding, computed on first use. */
   #value: Uint8Array | undefined = undefined;
   #epoch = 0;
   #settledEpoch = 0;
   #refusal: string | undefined = undefined;
   #hasLeft = false;
-  /** What storage remembered of the topology was damaged. */
+  /** The stored topology was damaged. */
   #isDamaged = false;
   #isStarted = false;
   #startedAt = 0;
@@ -127,29 +130,29 @@ export class TopologyHandler implements FamilyHandler {
     });
   }
 
-  // What others are told.
+  // State for other components.
 
-  /** The epoch this node goes by, durably. */
+  /** The current epoch, once it is durable. */
   get epoch(): number {
     return this.#epoch;
   }
 
-  /** The greatest epoch of which nothing is left to do here, durably. */
+  /** The latest epoch that this node has durably settled. */
   get settledEpoch(): number {
     return this.#settledEpoch;
   }
 
-  /** Why this node takes no requests, in words; undefined if it does. */
+  /** The reason why this node rejects requests, or undefined if it accepts them. */
   get refusal(): string | undefined {
     return this.#refusal;
   }
 
-  /** This node has no part in the next epoch and has shown that it knows, or is no member any more: it begins nothing. */
+  /** True if this node has announced its departure or has left. It then starts no new work. */
   get isGoing(): boolean {
     return this.#hasLeft || this.#gracefulLeave.isGoing;
   }
 
-  /** Nothing is under way that ticks bring forward. */
+  /** True if no work depends on ticks. */
   get isQuiet(): boolean {
     return this.#coming === undefined && this.#driver.isQuiet;
   }
@@ -165,7 +168,7 @@ export class TopologyHandler implements FamilyHandler {
 
   // Start and stop.
 
-  /** Reads what was kept; `done` when this node knows what the members it reaches know. */
+  /** Loads the stored state. Calls `done` when this node has caught up with the reachable members. */
   start(done: (error?: CodedError) => void): void {
     const { topology, log, now } = this.#context;
     this.#votes.start(this.#storage);
@@ -179,7 +182,7 @@ export class TopologyHandler implements FamilyHandler {
     this.#isStarted = true;
     this.#startedAt = now();
     this.#started = done;
-    // A founding epoch is made of the configuration at each start.
+    // Epoch 1 is derived from the configuration at each start, and need not be stored.
     if (topology.epoch <= (known?.epoch ?? 1)) {
       this.#inForce();
       this.#learnOwnChoice();
@@ -196,7 +199,10 @@ export class TopologyHandler implements FamilyHandler {
     this.#context.replica.note(topologyKey, topologyNote(this.#bytes()), { stored }, true);
   }
 
-  /** What the only voter voted for is chosen. It may not get to vote again, where the other member has left by that. */
+  /**
+   * Learns the value that this node accepted as the only voter, which is thereby chosen. There may be no
+   * second vote if that epoch removed the other member.
+   */
   #learnOwnChoice(): void {
     const { topology, self } = this.#context;
     const { voted } = this.#votes;
@@ -204,23 +210,23 @@ export class TopologyHandler implements FamilyHandler {
       this.#learn(decodeTopology(voted), voted);
   }
 
-  /** More is missing on the disk than its last writes: what it said of votes is not to be relied upon. */
+  /** Discards the stored votes, because the disk has lost more than its last writes. */
   forgetVotes(): void {
     this.#votes.forget();
   }
 
-  /** Takes no more requests, and answers those under way. */
+  /** Fails the queued requests. */
   stop(): void {
     this.#driver.stop();
   }
 
-  /** The start is done once those who are connected were heard, and nobody who is reached knows a later epoch. */
+  /** Completes startup once the connected members have been heard and none has a later epoch. */
   #open(now: number): void {
     if (this.#started === undefined || this.#epoch === 0) return;
     const waitedMs = now - this.#startedAt;
     if (!this.#isAllHeard(waitedMs)) return;
     const ahead = this.#watch.epochMax - this.#epoch;
-    // One epoch behind is no harm; but it hardly takes any time to learn it.
+    // Being one epoch behind is safe, but catching up is quick, so wait briefly.
     if (ahead <= 0 || (ahead === 1 && waitedMs >= 3 * DISK_RECORD_WAIT_MS)) this.#finish(undefined);
   }
 
@@ -232,7 +238,7 @@ export class TopologyHandler implements FamilyHandler {
       all = false;
       if (link.up) connected = false;
     }
-    // Without an epoch of one's own to go by, one that is out of date by years is no choice.
+    // If the stored topology was damaged, the configured one may be years old, so wait for at least one peer.
     if (this.#isDamaged && !all && !this.#watch.isAnyHeard) return false;
     return all || (connected && waitedMs >= DISK_RECORD_WAIT_MS) || waitedMs >= 3 * DISK_RECORD_WAIT_MS;
   }
@@ -243,7 +249,7 @@ export class TopologyHandler implements FamilyHandler {
     started?.(error);
   }
 
-  // Time.
+  // Ticks.
 
   tick(now: number): void {
     if (now < this.#tickAt || !this.#isStarted) return;
@@ -266,12 +272,12 @@ export class TopologyHandler implements FamilyHandler {
     this.#watch.linksChanged();
   }
 
-  /** A frame of a member was sent under this epoch; 0 if it does not tell. */
+  /** Records the epoch in a member's frame header; 0 if it has none. */
   heardEpoch(link: Link, epoch: number): void {
     if (!this.#watch.heard(link, epoch) || !this.#isStarted) return;
     this.#judge();
     this.#open(this.#context.now());
-    // Who goes and knows it now was waited for.
+    // A pending epoch may be waiting for this member's confirmation.
     if (this.#coming !== undefined) this.#neighbours.wake();
   }
 
@@ -281,7 +287,10 @@ export class TopologyHandler implements FamilyHandler {
     this.#neighbours.factsChanged();
   }
 
-  /** Whether requests are taken: not by one who is more than an epoch behind, and not by one who goes. */
+  /**
+   * Updates whether requests are accepted. A node that is departing or more than one epoch behind rejects
+   * them.
+   */
   #judge(): void {
     const refusal = this.#refusalNow;
     if (refusal === this.#refusal) return;
@@ -306,34 +315,36 @@ export class TopologyHandler implements FamilyHandler {
     return `this node is at topology epoch ${topology.epoch} and is fetching epoch ${ahead} from its peers: try again`;
   }
 
-  // Epochs that come.
+  // Learning and installing epochs.
 
-  /** The latest epoch that is in force here, or on its way to be. */
+  /** The latest epoch, installed or pending. */
   get #known(): number {
     return this.#coming?.topology.epoch ?? this.#context.topology.epoch;
   }
 
-  /** The bytes of that epoch. */
+  /** The encoding of that epoch. */
   get #latest(): Uint8Array {
     return this.#coming?.value ?? this.#bytes();
   }
 
-  /** The bytes of the epoch in force. */
+  /** Returns the encoding of the current epoch. */
   #bytes(): Uint8Array {
     this.#value ??= encodeTopology(this.#context.topology);
     return this.#value;
   }
 
   /**
-   * An epoch that another member told, by other ways than its pipe: of use to a node that members take for a
-   * stranger, and so do not talk to. An older one changes nothing.
-   * @throws CodedError `protocol` for one of another cluster
+   * Learns an epoch that was obtained outside the peer protocol, for a node that the members no longer talk
+   * to. An older epoch is ignored.
+   * @throws CodedError `protocol` for a topology of another cluster
    */
   learn(topology: Topology): void {
     if (this.#isStarted && !this.isGoing) this.#learn(topology, encodeTopology(topology));
   }
 
-  /** An epoch was chosen here: everybody is told, those who go by it among them. */
+  /**
+   * Sends an epoch that this node got chosen to all members, including those that it drops, and learns it.
+   */
   #chosen(topology: Topology, value: Uint8Array): void {
     const { links, now } = this.#context;
     if (topology.epoch <= this.#known) return;
@@ -341,7 +352,7 @@ export class TopologyHandler implements FamilyHandler {
     this.#learn(topology, value);
   }
 
-  /** An epoch that was chosen, or forced. */
+  /** Stores a chosen or forced epoch as the pending one. */
   #learn(topology: Topology, value: Uint8Array): void {
     const { topology: before, log } = this.#context;
     if (topology.epoch <= this.#known) return;
@@ -371,7 +382,7 @@ export class TopologyHandler implements FamilyHandler {
     this.#context.replica.note(topologyKey, topologyNote(coming.value), { stored }, true);
   }
 
-  /** Puts the epoch that comes in force, once everything is as it must be. */
+  /** Installs the pending epoch once it is durable and departing members have been waited for. */
   #bringIntoForce(now: number): void {
     const coming = this.#coming;
     if (coming === undefined) return;
@@ -389,7 +400,7 @@ export class TopologyHandler implements FamilyHandler {
     else this.#leave(topology);
   }
 
-  /** What is in force is durable: others are told so. */
+  /** Announces that the current epoch is durable. */
   #inForce(): void {
     this.#epoch = this.#context.topology.epoch;
     if (this.#neighbours.isSettled()) this.#settledEpoch = this.#epoch;
@@ -435,7 +446,10 @@ export class TopologyHandler implements FamilyHandler {
     } else throw new CodedError('protocol', 'none', `topology message of unknown type ${type}`);
   }
 
-  /** Whether to vote on an epoch that a member asks about; if it is not the next one, one of both is behind. */
+  /**
+   * Returns true if this node may vote on the requested epoch. If that is not the next epoch, whichever node
+   * is behind catches up.
+   */
   #mayVote(link: Link, epoch: number): boolean {
     const now = this.#context.now();
     if (!this.#isStarted || this.#hasLeft) return false;
@@ -450,18 +464,18 @@ export class TopologyHandler implements FamilyHandler {
     return this.#canVote(epoch);
   }
 
-  /** Whether this node may vote on an epoch: the next one, if nobody who is reached knows better. */
+  /** Returns true if this is the next epoch, this node is caught up, and it does not abstain. */
   #canVote(epoch: number): boolean {
     return epoch === this.#epoch + 1 && this.#isCaughtUp && this.#votes.mayVote;
   }
 
-  /** Whether nobody who is reached knows a later epoch. */
+  /** True if no reachable member knows a later epoch. */
   get #isCaughtUp(): boolean {
     if (this.#coming !== undefined || this.#started !== undefined) return false;
     return this.#watch.epochMax <= this.#epoch;
   }
 
-  /** The vote of this node for its own proposal. */
+  /** Casts this node's vote on its own proposal. */
   #voteOwn(epoch: number, ballot: Ballot, value: Uint8Array | undefined): void {
     if (!this.#canVote(epoch)) return;
     const done = (answer: AcceptorAnswer): void => this.#driver.answered(this.#context.self, epoch, answer);

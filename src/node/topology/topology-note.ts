@@ -1,9 +1,7 @@
 /**
- * What a node keeps of the topology on its disk: the epoch it knows, and what it promised and voted for in the
- * decision about the next one.
- *
- * There are two notes: the last epoch that this node knows, which counts more than the founding configuration when it
- * starts, and its votes (`topology-votes.ts`). Both survive a power loss, whatever durability the rows have.
+ * The topology's two metadata records: the latest known epoch, which overrides the bootstrap configuration at
+ * startup, and this node's Paxos acceptor state for the next epoch (`topology-votes.ts`). Both are fsynced
+ * regardless of the configured durability.
  */
 
 import { ByteReader, type ByteString, ByteWriter } from '../../base/bytes.ts';
@@ -20,14 +18,14 @@ import type { NodeOptions } from '../api/options.ts';
 export const topologyKey: ByteString = `${META_PREFIX}topology`;
 export const votesKey: ByteString = `${META_PREFIX}votes`;
 
-/** The epoch that storage remembers. */
+/** The result of loading the stored topology. */
 export interface TopologyFound {
   /** Undefined if there is none, or it is damaged. */
   readonly topology: Topology | undefined;
   readonly isDamaged: boolean;
 }
 
-/** @throws CodedError when storage cannot say, for another reason than damage. */
+/** @throws CodedError if the storage read fails for a reason other than damage. */
 export function storedTopology(storage: Pick<Storage, 'get'>): TopologyFound {
   const note = noteOf(storage, topologyKey);
   if (note === undefined) return { topology: undefined, isDamaged: false };
@@ -41,7 +39,7 @@ export function storedTopology(storage: Pick<Storage, 'get'>): TopologyFound {
   }
 }
 
-/** The note of an epoch, from its bytes. */
+/** Builds the metadata record for an encoded epoch. */
 export function topologyNote(value: Uint8Array): Uint8Array {
   return sealed(value);
 }
@@ -56,9 +54,9 @@ function noteOf(storage: Pick<Storage, 'get'>, key: ByteString): Uint8Array | 'd
 }
 
 /**
- * The latest epoch that storage or the options know. If the note is damaged, what the options say: members that
- * know more tell it.
- * @throws CodedError when storage cannot say, and `unavailable` for a node that is no member of that epoch.
+ * Returns the later of the stored epoch and the one in the options. If the stored one is damaged, returns the
+ * latter; peers that are ahead will send theirs.
+ * @throws CodedError if the storage read fails, or `unavailable` if this node is not a member of that epoch.
  */
 export function knownTopology(options: NodeOptions, storage: Storage): Topology {
   const told = options.topology ?? Topology.founding(options.members, options.table);
@@ -73,18 +71,24 @@ export function knownTopology(options: NodeOptions, storage: Storage): Topology 
   );
 }
 
-/** A voter's state. */
+/** A voter's stored state. */
 export interface VotesNote {
   /** The epoch voted on. */
   readonly epoch: number;
-  /** It does not vote on the two epochs after this one: it may have done so and not know it. 0 for none. */
+  /**
+   * The voter abstains on the two epochs after this one, since it may have voted on them and forgotten. 0 for
+   * none.
+   */
   readonly abstainsAt: number;
   readonly state: AcceptorState;
 }
 
 const votesFormat = 1;
 
-/** `VotesNote.abstainsAt` while it is not known which epoch that is: it votes on none. */
+/**
+ * The value of `VotesRecord.abstainsAt` until that epoch is known. The voter abstains on all epochs
+ * meanwhile.
+ */
 export const ABSTAINS_ALWAYS = 0xffff_ffff;
 
 export function encodeVotes({ epoch, abstainsAt, state }: VotesNote): Uint8Array {
@@ -97,8 +101,8 @@ export function encodeVotes({ epoch, abstainsAt, state }: VotesNote): Uint8Array
 }
 
 /**
- * What storage remembers of votes; undefined if there is nothing.
- * @throws CodedError `corrupt` if it is damaged, or what storage says.
+ * Returns the stored voter state, or undefined if there is none.
+ * @throws CodedError `corrupt` if it is damaged, or the storage error.
  */
 export function storedVotes(storage: Storage): VotesNote | undefined {
   const note = storage.get(votesKey);

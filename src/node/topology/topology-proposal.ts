@@ -1,8 +1,8 @@
 /**
- * One proposal of the next epoch: Paxos among the members of the epoch in force, driven by time.
+ * One proposal of the next epoch: single-decree Paxos among the voters of the current epoch.
  *
- * It drives `src/paxos/proposer.ts`: who does not answer is asked again; an attempt that leads nowhere is given up and
- * another begun after a random pause, so that two proposers do not stand in each other's way for ever.
+ * It adds timers to `src/paxos/proposer.ts`. Requests are resent to acceptors that do not reply. A stalled
+ * attempt is abandoned and retried after a random backoff, so that duelling proposers do not livelock.
  */
 
 import type { AcceptorAnswer } from '../../paxos/acceptor.ts';
@@ -11,15 +11,15 @@ import { Proposer } from '../../paxos/proposer.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
 
-/** Who has not answered a question is asked it again this often, milliseconds. */
+/** Interval for resending unanswered requests, in milliseconds. */
 const askAgainMs = 250;
-/** An attempt is given up after so long, milliseconds. */
+/** Timeout of an attempt, in milliseconds. */
 const attemptMaxMs = 1500;
-/** Pause before the first new attempt, milliseconds, at most; it doubles with each up to the limit. */
+/** Base and limit of the random backoff, which doubles with each attempt. Milliseconds. */
 const pauseMs = 100;
 const pauseMaxMs = 1600;
 
-/** How a proposal puts its questions. */
+/** Sends a proposal's Paxos requests. */
 export interface Questions {
   prepare(to: NodeId, ballot: Ballot): void;
   accept(to: NodeId, ballot: Ballot, value: Uint8Array): void;
@@ -27,14 +27,14 @@ export interface Questions {
 
 export interface ProposalOptions {
   readonly self: NodeId;
-  /** Of the epoch in force. */
+  /** The voters of the current epoch. */
   readonly acceptors: readonly NodeId[];
-  /** The epoch that is to be chosen. */
+  /** The epoch to be chosen. */
   readonly epoch: number;
-  /** What it would have chosen. */
+  /** The proposed value. */
   readonly value: Uint8Array;
   readonly random: Random;
-  /** Monotonic time at which it is given up. */
+  /** Monotonic time at which the proposal is abandoned. */
   readonly deadline: number;
 }
 
@@ -45,12 +45,12 @@ export class TopologyProposal {
   readonly #questions: Questions;
   readonly #random: Random;
   #attempts = 0;
-  /** An attempt begins, or the one under way is given up, at this time. */
+  /** When the next attempt starts, or the current one times out. */
   #attemptAt = Number.NEGATIVE_INFINITY;
   #askAt = 0;
-  /** No attempt is under way. */
+  /** No attempt is in progress. */
   #isPausing = true;
-  /** Votes for what it was made for were asked for: that may be chosen yet, by whoever proposes next. */
+  /** ACCEPT was sent with this proposal's own value, so a later proposer may still get it chosen. */
   hasAskedForVotes = false;
 
   constructor(options: ProposalOptions, questions: Questions) {
@@ -62,12 +62,12 @@ export class TopologyProposal {
     this.#proposer = new Proposer({ node: self, acceptors, value });
   }
 
-  /** What was chosen; undefined while nothing is known to be. */
+  /** The chosen value, once it is known. */
   get chosen(): Uint8Array | undefined {
     return this.#proposer.phase === 'chosen' ? this.#proposer.value : undefined;
   }
 
-  /** Those who have not answered in this attempt, while an answer is waited for. */
+  /** The acceptors that have not replied in the current attempt. */
   get awaited(): readonly NodeId[] {
     return this.#isPausing ? [] : this.#proposer.awaited;
   }
@@ -88,33 +88,33 @@ export class TopologyProposal {
     this.#ask(now);
   }
 
-  /** The attempt leads nowhere: the next one begins a little later. */
+  /** Abandons the attempt and schedules the next after a random backoff. */
   #pause(now: number): void {
     const most = Math.min(pauseMaxMs, pauseMs * 2 ** Math.min(this.#attempts, 10));
     this.#isPausing = true;
     this.#attemptAt = now + (this.#random.u32() % most);
   }
 
-  /** Puts the question of this phase to those who have not answered it. */
+  /** Sends the current phase's request to the acceptors that have not replied. */
   #ask(now: number): void {
     this.#askAt = now + askAgainMs;
     const proposer = this.#proposer;
     const { phase, ballot, value } = proposer;
     if (phase === 'accept' && proposer.isOwn) this.hasAskedForVotes = true;
     for (const id of proposer.awaited) {
-      // An answer may come before the question is put to the next.
+      // A synchronous reply may have advanced the phase.
       if (proposer.phase !== phase) return;
       if (phase === 'prepare') this.#questions.prepare(id, ballot);
       else this.#questions.accept(id, ballot, value);
     }
   }
 
-  /** An acceptor answered. @param now monotonic milliseconds */
+  /** Handles an acceptor's reply. @param now monotonic milliseconds */
   answered(from: NodeId, answer: AcceptorAnswer, now: number): void {
     const proposer = this.#proposer;
     const { kind, ballot } = answer;
     if (this.#isPausing) {
-      // The next attempt is to be above whatever was promised.
+      // The next attempt must use a ballot above all known promises.
       if (kind === 'refused') proposer.refused(from, ballot, answer.promised);
       return;
     }

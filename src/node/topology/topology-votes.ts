@@ -1,12 +1,11 @@
 /**
- * This node's votes in the decision about the next epoch: an acceptor of Paxos (`src/paxos/acceptor.ts`) whose
- * state lies on the disk, and which knows when it must not vote.
+ * This node's Paxos acceptor (`src/paxos/acceptor.ts`) for the next epoch, with durable state and a rule for
+ * abstaining after a disk loss.
  *
- * What it is going to answer it first stores, so that it survives a power loss. If that state is gone (an empty disk,
- * an older copy of it) it may have promised or voted and not know it: then it does not answer, for two epochs, and
- * votes again on those after them. Nobody proposes an epoch before everybody knows the one before it, but for a change
- * that is taken back at once: so the decisions it may have forgotten are those about the two epochs after the latest
- * that anybody else knows. It asks for these epochs itself (`mustRenew`).
+ * The state is fsynced before each reply. If it is lost (an empty disk or an old image), the node may have
+ * forgotten promises or votes, so it abstains for two epochs. No epoch is proposed until all members know the
+ * previous one, except for an immediate cancellation, so the forgotten votes can only concern the two epochs
+ * after the latest that any other member knows. The node proposes those epochs itself (`mustRenew`).
  */
 
 import { CodedError } from '../../base/errors.ts';
@@ -21,16 +20,16 @@ export type AnswerDone = (answer: AcceptorAnswer) => void;
 
 export class TopologyVotes {
   readonly #context: NodeContext;
-  /** Members that did not say yet what they remember of this node's disk. */
+  /** Returns the number of members that have not answered the disk check. */
   readonly #unheard: () => number;
   /** The epoch voted on. */
   #epoch = 0;
   #acceptor: Acceptor;
-  /** The state as it was found. */
+  /** The state loaded at startup. */
   #found: VotesNote | undefined = undefined;
-  /** See `VotesNote.abstainsAt`. */
+  /** See `VotesRecord.abstainsAt`. */
   #abstainsAt = 0;
-  /** Most members, this one among them, told this run what they remember of its disk. */
+  /** A majority of the members, counting this node, has answered the disk check in this run. */
   #isTold = false;
 
   constructor(context: NodeContext, unheard: () => number) {
@@ -39,7 +38,7 @@ export class TopologyVotes {
     this.#acceptor = new Acceptor(ACCEPTOR_NEW);
   }
 
-  /** Reads the state. @throws CodedError what storage says, unless that is damage. */
+  /** Loads the state. @throws CodedError for a storage error other than damage. */
   start(storage: Storage): void {
     this.#epoch = this.#context.topology.epoch + 1;
     if (this.#abstainsAt === ABSTAINS_ALWAYS) return;
@@ -54,13 +53,16 @@ export class TopologyVotes {
     }
   }
 
-  /** What is known of votes on an epoch. */
+  /** Creates the acceptor for an epoch, with its stored state if there is any. */
   #acceptorOf(epoch: number): Acceptor {
     const state = this.#found?.epoch === epoch ? this.#found.state : ACCEPTOR_NEW;
     return new Acceptor(state);
   }
 
-  /** More than the last writes is missing on the disk: the votes too, as they were. Durable with this turn. */
+  /**
+   * Discards the votes after a disk loss beyond the last writes. The change is durable with this iteration's
+   * write batch.
+   */
   forget(): void {
     this.#abstainsAt = ABSTAINS_ALWAYS;
     this.#found = undefined;
@@ -68,37 +70,37 @@ export class TopologyVotes {
     this.#store(() => {});
   }
 
-  /** An epoch is in force: from now on votes are on the one after it. */
+  /** Moves on to voting on the epoch after the installed one. */
   turnTo(epoch: number): void {
     if (epoch + 1 <= this.#epoch) return;
     this.#epoch = epoch + 1;
     this.#acceptor = this.#acceptorOf(this.#epoch);
   }
 
-  /** Whether this node may vote on the epoch after the one in force, if nobody who is reached knows a later one. */
+  /** True if this node may vote on the next epoch, provided that it is caught up. */
   get mayVote(): boolean {
     return this.#isTold && this.#context.topology.epoch > this.#lastSilent;
   }
 
-  /** What it voted for as the next epoch, if anything. */
+  /** The value that it accepted for the next epoch, if any. */
   get voted(): Uint8Array | undefined {
     return this.#acceptor.state.vote?.value;
   }
 
-  /** Whether it votes again once there are later epochs. */
+  /** True if it abstains until later epochs exist. */
   get mustRenew(): boolean {
     return this.#abstainsAt !== ABSTAINS_ALWAYS && this.#context.topology.epoch <= this.#lastSilent;
   }
 
-  /** While an epoch up to this one is in force it does not vote on the next. */
+  /** It abstains as long as the current epoch is at most this. */
   get #lastSilent(): number {
     return this.#abstainsAt === 0 ? 0 : this.#abstainsAt + 1;
   }
 
   /**
-   * Looks whether enough members told what they remember of this disk (once in a run is enough), and on which epoch
-   * it may have voted.
-   * @param isCaughtUp nobody who is reached knows a later epoch than the one in force
+   * Checks whether a majority has answered the disk check, which is needed once per run, and then fixes the
+   * epochs on which to abstain.
+   * @param isCaughtUp no reachable member knows a later epoch
    */
   tick(isCaughtUp: boolean): void {
     const { identity, topology, log } = this.#context;
@@ -112,12 +114,12 @@ export class TopologyVotes {
     this.#store(() => {});
   }
 
-  /** Asked to listen to a ballot; `done` when the answer may be given, if ever. */
+  /** Handles PREPARE. Calls `done` once the reply may be sent, or never if its state cannot be stored. */
   prepare(ballot: Ballot, done: AnswerDone): void {
     this.#answer(this.#acceptor.prepare(ballot), done);
   }
 
-  /** Asked for its vote. Keeps `value`. */
+  /** Handles ACCEPT. Retains `value`. */
   accept(ballot: Ballot, value: Uint8Array, done: AnswerDone): void {
     this.#answer(this.#acceptor.accept(ballot, value), done);
   }

@@ -1,31 +1,30 @@
 /**
- * Which epoch the other members go by, as their frames say, and what is done about it: who is ahead is asked for
- * the topology, who is behind is sent it.
- *
- * Everybody is asked and told only now and then, or there would be a burst of messages whenever an epoch is new.
+ * Tracks each member's epoch from its frame headers. It requests the topology from a member that is ahead,
+ * and sends it to members that are behind. Both are rate-limited, to avoid a burst of messages at each new
+ * epoch.
  */
 
 import { writeAsk, writeTopology } from '../../wire/topology-messages.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
 
-/** One of those who are ahead is asked this often, milliseconds. */
+/** Interval between requests to a member that is ahead, in milliseconds. */
 const askEveryMs = 200;
-/** A member that is behind is told this often, milliseconds. */
+/** Interval between sends to a member that is behind, in milliseconds. */
 const tellEveryMs = 500;
 
 /**
- * Nobody is told an epoch that came into force here so lately, milliseconds: whoever proposed it told everybody, and
- * all learn it now, as this node did. A hundred members would else tell each other ten thousand times.
+ * Delay before a newly installed epoch is passed on, in milliseconds. Its proposer has already sent it to all
+ * members; without the delay, a hundred members would exchange ten thousand messages.
  */
 const tellAfterMs = 200;
-/** So many are told at once, and the next ones with the next tick: an epoch may have a megabyte. */
+/** Maximum sends per tick, since an epoch may be a megabyte in size. */
 const tellMax = 4;
 
-/** A member, as its frames show it. */
+/** A member's last known epoch. */
 interface Peer {
   readonly link: Link;
-  /** The epoch in the header of its last frame; 0 if that was of a version that does not tell. */
+  /** The epoch in the header of its last frame; 0 if the header had none. */
   epoch: number;
   askedAt: number;
   toldAt: number;
@@ -35,7 +34,7 @@ export class TopologyWatch {
   readonly #context: NodeContext;
   readonly #peers: Map<string, Peer> = new Map();
   #askAt = 0;
-  /** The epoch that those who are behind are told, and since when. */
+  /** The epoch that is sent to members that are behind, and when it was installed. */
   #epoch = 0;
   #epochAt = 0;
 
@@ -43,7 +42,7 @@ export class TopologyWatch {
     this.#context = context;
   }
 
-  /** Links came and went with an epoch. */
+  /** Forgets the members whose links a new epoch removed or replaced. */
   linksChanged(): void {
     const { links } = this.#context;
     for (const [id, { link }] of this.#peers) {
@@ -51,7 +50,7 @@ export class TopologyWatch {
     }
   }
 
-  /** A frame of a member was sent under this epoch. @returns whether that is news. */
+  /** Records the epoch of a member's frame. @returns true if it changed. */
   heard(link: Link, epoch: number): boolean {
     const known = this.#peers.get(link.member.id);
     if (known?.link === link) {
@@ -64,30 +63,33 @@ export class TopologyWatch {
     return true;
   }
 
-  /** Whether a member was heard at all. */
+  /** Returns true if a frame from the member has arrived. */
   isHeard(link: Link): boolean {
     return this.#peers.get(link.member.id)?.link === link;
   }
 
-  /** Whether anybody was heard. */
+  /** True if a frame from any member has arrived. */
   get isAnyHeard(): boolean {
     return this.#peers.size > 0;
   }
 
-  /** The epoch a member goes by; 0 while that is not known. */
+  /** Returns a member's epoch; 0 if unknown. */
   epochOf(link: Link): number {
     const peer = this.#peers.get(link.member.id);
     return peer?.link === link ? peer.epoch : 0;
   }
 
-  /** The highest epoch that a member goes by to whom there is a pipe; 0 for none. */
+  /** The highest epoch of any connected member; 0 for none. */
   get epochMax(): number {
     let most = 0;
     for (const { link, epoch } of this.#peers.values()) if (link.up && epoch > most) most = epoch;
     return most;
   }
 
-  /** Asks one of those who are ahead of `known`, and sends the topology to those who are behind `epoch`. */
+  /**
+   * Requests the topology from one member that is ahead of `known`, and sends it to members that are behind
+   * `epoch`.
+   */
   tick(now: number, known: number, epoch: number, bytesOf: () => Uint8Array): void {
     if (epoch !== this.#epoch) {
       this.#epoch = epoch;
@@ -106,13 +108,13 @@ export class TopologyWatch {
     this.ask(best.link, known);
   }
 
-  /** Asks a member for its topology. @param known the latest epoch that is on its way into force here, or is */
+  /** Requests a member's topology. @param known this node's latest epoch, installed or pending */
   ask(link: Link, known: number): void {
     const writer = this.#context.links.writer(link);
     if (writer !== undefined) writeAsk(writer, known);
   }
 
-  /** @returns whether it was told */
+  /** @returns true if the epoch was sent */
   #tell(peer: Peer, now: number, bytesOf: () => Uint8Array): boolean {
     if (now - peer.toldAt < tellEveryMs) return false;
     peer.toldAt = now;
@@ -120,7 +122,7 @@ export class TopologyWatch {
     return true;
   }
 
-  /** Sends an epoch to a member, however long ago that was done last; not again soon. */
+  /** Sends an epoch to a member regardless of the rate limit, and restarts that limit's interval. */
   tell(link: Link, now: number, value: Uint8Array): void {
     const peer = this.#peers.get(link.member.id);
     if (peer?.link === link) peer.toldAt = now;
@@ -133,7 +135,7 @@ export class TopologyWatch {
   }
 }
 
-/** The one that knows more; of two that know the same, the one that was asked longer ago. */
+/** Returns the peer with the later epoch or, on a tie, the one asked less recently. */
 function better(best: Peer | undefined, other: Peer): Peer {
   if (best === undefined || other.epoch > best.epoch) return other;
   return other.epoch === best.epoch && other.askedAt < best.askedAt ? other : best;
