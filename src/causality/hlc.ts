@@ -1,14 +1,14 @@
 /**
- * Hybrid logical clock (Kulkarni, Demirbas et al. 2014): wall time that never goes back and never
- * repeats, so that "later" can be told between nodes whose clocks differ a little.
+ * A hybrid logical clock (Kulkarni, Demirbas et al. 2014): follows wall time, but never goes back or repeats,
+ * so that events can be ordered across nodes with small clock skew.
  *
- * A stamp is (time: 48-bit milliseconds, logical: 16-bit counter, actor: 48-bit id as the last tie
- * break). When the counter of one millisecond is used up, time itself is moved on by one.
+ * A reading is a 48-bit time in milliseconds and a 16-bit logical counter; a timestamp adds a 48-bit actor id
+ * to break ties. If the counter overflows, the time advances by one millisecond.
  */
 
 const logicalMax = 0xffff;
 
-/** Time and logical counter; the actor is the clock's own. */
+/** A time and a logical counter, without the actor. */
 export interface HlcReading {
   readonly time: number;
   readonly logical: number;
@@ -20,7 +20,7 @@ export class Hlc {
   /** Counter within `time`. */
   logical = 0;
 
-  /** The next reading: greater than any issued or observed before, and not behind `wall`. */
+  /** Returns a reading above all those issued or observed so far, and not behind `wall`. */
   next(wall: number): HlcReading {
     if (wall > this.time) {
       this.time = wall;
@@ -34,7 +34,7 @@ export class Hlc {
     return { time: this.time, logical: this.logical };
   }
 
-  /** Takes note of a reading from elsewhere, so that `next` goes above it. */
+  /** Observes a remote reading, so that `next` exceeds it. */
   observe(time: number, logical: number): void {
     if (time > this.time) {
       this.time = time;

@@ -16,7 +16,7 @@ export class TimestampOffset {
   /** The timestamp from which `ms` applies, milliseconds. */
   since = 0;
 
-  /** Takes a greater offset. @returns whether the offset rose */
+  /** Adopts a greater offset. Returns true if the offset changed. */
   raise(ms: number, since: number): boolean {
     if (ms <= this.ms || ms > TIMESTAMP_OFFSET_MAX_MS) return false;
     this.ms = ms;

@@ -1,10 +1,10 @@
 /**
- * Causal contexts as clients hold them: opaque bytes that say what a read of one key has seen, handed back with the
- * write that replaces just that. A context is good for its own key only.
+ * The client encoding of causal contexts: opaque bytes that record what a read of one key saw. The client
+ * passes them to a write, which replaces exactly those versions. A context is valid only for its own key.
  *
  * ```
  * u8 version (1), u32 hash of the row key, u16 count and the version vector, u8 0 or 1 and the register's event,
- * u32 CRC-32 of all before it
+ * u32 CRC-32 of all preceding bytes
  * ```
  */
 
@@ -17,16 +17,16 @@ import { ACTOR_OF_HORIZON, compareEvents, contextOf } from '../causality/version
 import type { RowKey } from './key.ts';
 import { type RowVersions, readEvent, writeEvent } from './siblings.ts';
 
-/** Actors a version vector may have; beyond it writes of the key are refused. */
+/** The maximum number of actors in a version vector; beyond it, writes to the key are rejected. */
 export const VECTOR_ENTRIES_MAX = 128;
 
 const eventBytes = 20;
 const formatVersion = 1;
 
-/** A longer context is not one of ours. */
+/** The maximum size of a valid context. */
 export const CONTEXT_BYTES_MAX: number = 12 + (VECTOR_ENTRIES_MAX * 2 + 1) * eventBytes;
 
-/** The context of a reader that has seen `set`. */
+/** Encodes the context of a read of `set`. */
 export function encodeContext(rowKey: RowKey, set: RowVersions): Uint8Array {
   const { vector, register } = contextOf(set);
   const writer = new ByteWriter(16 + (vector.length + 1) * eventBytes);
@@ -40,23 +40,26 @@ export function encodeContext(rowKey: RowKey, set: RowVersions): Uint8Array {
   return writer.view();
 }
 
-/** No other counter gets so far. */
+/** Counters from here on mark reaffirming writes; ordinary counters never get this high. */
 const reaffirmingFrom = 2 ** 47;
 
 /**
- * The mark of a write that changes nothing that a reader sees (`Collection.reaffirm`). It has an entry of its own in a vector, which is
- * known by its counter: so the other entries still tell of the last change.
+ * Returns the event for a write with no visible effect (`Collection.reaffirm`). It gets its own vector entry,
+ * recognizable by its counter, so the other entries still identify the last real change.
  */
 export function reaffirmingOf({ time, logical, actor, counter }: WriteEvent): WriteEvent {
   return { time, logical, actor: actor + (actor % 2 === 0 ? 1 : -1), counter: counter + reaffirmingFrom };
 }
 
-/** Whether two contexts of a key differ in no more than writes that reaffirm. An empty one has seen a change that is not written yet. */
+/**
+ * Returns true if two contexts of a key differ only in reaffirming writes. An empty context stands for a
+ * change that is not written yet.
+ */
 export function isSameChange(a: Uint8Array, b: Uint8Array): boolean {
   return equalBytes(a, b) || (a.length > 0 && b.length > 0 && equalBytes(changesIn(a), changesIn(b)));
 }
 
-/** The events in a context, without those that reaffirm. @throws CodedError if it is cut short */
+/** Returns the context's events without the reaffirming ones. @throws CodedError if it is truncated */
 function changesIn(context: Uint8Array): Uint8Array {
   const reader = new ByteReader(context);
   const writer = new ByteWriter(context.length);
@@ -78,9 +81,9 @@ function invalid(why: string): CodedError {
 }
 
 /**
- * Reads a context back.
- * @param timeMax no write it has seen may be stamped later than this, milliseconds
- * @throws CodedError `invalid` for one that is damaged, of another key, or of the future
+ * Decodes and validates a context.
+ * @param timeMax the latest time that any of its events may have, in milliseconds
+ * @throws CodedError `invalid` if it is damaged, belongs to another key, or is from the future
  */
 export function decodeContext(rowKey: RowKey, bytes: Uint8Array, timeMax: number): CausalContext {
   if (bytes.length < 12 || bytes.length > CONTEXT_BYTES_MAX || bytes[0] !== formatVersion) {
@@ -108,7 +111,7 @@ export function decodeContext(rowKey: RowKey, bytes: Uint8Array, timeMax: number
   return { vector, register };
 }
 
-/** The latest write a context has seen by the clock; undefined if none. */
+/** Returns the context's latest event by clock order, if any. */
 export function latestOf(context: CausalContext): WriteEvent | undefined {
   let latest = context.register;
   for (const event of context.vector) {

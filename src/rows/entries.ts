@@ -1,6 +1,6 @@
 /**
- * The names of a collection in byte order, and of a sorted set in the order of scores too. An entry is never changed: whoever writes a
- * name puts another in its place, so that what was there can be put back.
+ * The in-memory index of a collection's entries: by name, and on demand by score or hash. A write replaces an
+ * entry instead of modifying it, so that a rollback can restore the old one.
  */
 
 import { type ByteString, readF64, writeF64 } from '../base/bytes.ts';
@@ -19,12 +19,12 @@ export function valueOfScore(score: number): NamedValue {
   return { value, expireAt: 0 };
 }
 
-/** Of a member of a sorted set. */
+/** Returns the score of a sorted set member. */
 export function scoreOfEntry({ value }: Entry): number {
   return typeof value === 'number' ? value : scoreOfValue(value!);
 }
 
-/** Whether one entry comes before another. */
+/** Returns true if the first entry sorts before the second. */
 type IsBefore = (one: Entry, other: Entry) => boolean;
 
 const isLower: IsBefore = (one, other) => {
@@ -33,7 +33,7 @@ const isLower: IsBefore = (one, other) => {
   return a < b || (a === b && one.name < other.name);
 };
 
-/** Of equal hashes the order of names decides. */
+/** Orders by hash, then by name. */
 const isHashedBefore: IsBefore = (one, other) => {
   const [a, b] = [murmur3(one.name), murmur3(other.name)];
   return a < b || (a === b && one.name < other.name);
@@ -41,21 +41,24 @@ const isHashedBefore: IsBefore = (one, other) => {
 
 export class Entries {
   readonly byName: Ordered<Entry>;
-  /** Other orders that somebody asked for: from then on they are kept up to date. */
+  /** Secondary indexes, built on first use and maintained from then on. */
   #others: Map<IsBefore, Ordered<Entry>> | undefined = undefined;
 
-  /** @param entries by name @param byScore the same, by score */
+  /**
+   * @param entries sorted by name
+   * @param byScore the same entries, sorted by score
+   */
   constructor(entries: Entry[] = [], byScore?: Entry[]) {
     this.byName = new Ordered(entries);
     if (byScore !== undefined) this.#others = new Map([[isLower, new Ordered(byScore)]]);
   }
 
-  /** Of a sorted set: by score, then by name. */
+  /** Ordered by score, then by name. Only for sorted sets. */
   get byScore(): Ordered<Entry> {
     return this.#ordered(isLower, scoreOfEntry);
   }
 
-  /** By the hash of the name (`murmur3`): an order that is the same everywhere and in which neighbours have nothing in common. */
+  /** Ordered by the name's hash (`murmur3`): a pseudo-random order that is the same on every node. */
   get byHash(): Ordered<Entry> {
     return this.#ordered(isHashedBefore, ({ name }) => murmur3(name));
   }
@@ -64,7 +67,8 @@ export class Entries {
     this.#others ??= new Map();
     let order = this.#others.get(isBefore);
     if (order === undefined) {
-      // The order of names is there: numbers alone are sorted, which takes a tenth of the time.
+      // The entries are already in name order, so a stable sort of the numbers suffices, and is ten times
+      // faster.
       const entries = this.byName.slice();
       const numbers = Float64Array.from(entries, numberOf);
       const places = Uint32Array.from(entries.keys()).sort((a, b) =>
@@ -76,12 +80,12 @@ export class Entries {
     return order;
   }
 
-  /** From now on the order by score is kept up to date. */
+  /** Builds the score index, which is maintained from then on. */
   keepScores(): void {
     this.#ordered(isLower, scoreOfEntry);
   }
 
-  /** From now on only the order of names is kept up to date. */
+  /** Drops the secondary indexes. */
   forgetOrders(): void {
     this.#others = undefined;
   }
@@ -95,7 +99,7 @@ export class Entries {
     return entry?.name === name ? entry : undefined;
   }
 
-  /** Puts an entry in the place of another of that name; either may be left out. */
+  /** Replaces an entry with another of the same name. Omit `before` to insert, or `after` to delete. */
   swap(before: Entry | undefined, after: Entry | undefined): void {
     const spot = this.spotOf((before ?? after)!.name);
     if (before === undefined) this.byName.insert(spot, after!);
@@ -113,12 +117,12 @@ export class Entries {
   }
 }
 
-/** So many entries are put in their place in one step: about a millisecond. */
+/** Entries sorted per step, which takes about a millisecond. */
 const stepItems = 10_000;
 
-/** Puts the many entries of a large collection in order, some at a time. */
+/** Sorts the entries of a large collection incrementally. */
 export class EntrySorter {
-  /** Names that came more than once. */
+  /** Names that occurred more than once. */
   readonly doubles: Set<ByteString> = new Set();
   readonly #names: MergeSort<Entry>;
   readonly #scores: MergeSort<Entry> | undefined;
@@ -138,7 +142,7 @@ export class EntrySorter {
     this.#scores?.add(entries);
   }
 
-  /** @returns all of them, once they are in order */
+  /** Runs one step. Returns the index once sorting is complete. */
   step(): Entries | undefined {
     this.#byName ??= this.#names.step(stepItems);
     if (this.#byName === undefined) return undefined;

@@ -1,4 +1,7 @@
-/** The fields of a large hash that expire one day, by when each is to be looked at: a command pays only for those that are due. */
+/**
+ * A priority queue of a large hash's expiring fields, ordered by when each must be checked, so that a command
+ * pays only for those that are due.
+ */
 
 import type { ByteString } from '../base/bytes.ts';
 import { Ordered, type Spot } from '../base/ordered.ts';
@@ -12,7 +15,7 @@ export class Expiring {
   readonly #byName: Map<ByteString, Due> = new Map();
   readonly #byTime: Ordered<Due> = new Ordered();
 
-  /** A field is to be looked at by then, at the latest. @param at wall milliseconds */
+  /** Schedules a check of the field no later than `at` (wall-clock milliseconds). */
   add(name: ByteString, at: number): void {
     const before = this.#byName.get(name);
     if (before !== undefined && before.at <= at) return;
@@ -22,12 +25,12 @@ export class Expiring {
     this.#byTime.insert(this.#spotOf(due), due);
   }
 
-  /** A field that is here may be gone, or shown with another time: it is due at once. */
+  /** Makes a queued field due at once, because it may have been deleted or given another expiry. */
   changed(name: ByteString): void {
     if (this.#byName.has(name)) this.add(name, 0);
   }
 
-  /** The first one that is due; it stays until `delete`. */
+  /** Returns the first field that is due. It stays queued until `delete`. */
   firstDue(wall: number): ByteString | undefined {
     const first = this.#byTime.at(0);
     return first !== undefined && first.at <= wall ? first.name : undefined;

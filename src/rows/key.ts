@@ -1,12 +1,13 @@
 /**
- * Row keys: where a row lies in storage and on the wire.
+ * Row keys: how a row is addressed in storage and on the wire.
  *
- * `slot | key | end | element`. Slot first, so that a partition is one contiguous range; then the key, then (for
- * collections) the element, so that a collection's rows lie together after its head. A zero byte within a key is
- * written `00 01` and the key ends with `00 00`, which keeps byte order equal to (slot, key, element) order whatever
- * the key holds (the escaping of FoundationDB's tuple layer).
+ * The layout is `slot | key | terminator | element`. The slot comes first, so a partition is one contiguous
+ * range, and a collection's part rows directly follow its head row. A zero byte in the key is escaped as
+ * `00 01` and the terminator is `00 00`, so byte order equals (slot, key, element) order for any key, as in
+ * FoundationDB's tuple layer.
  *
- * Keys that begin with 0xff are the node's own records (`META_PREFIX`): slots stop at 0x3fff, so they never meet.
+ * Keys that start with 0xff are the node's metadata records (`META_PREFIX`). Slots end at 0x3fff, so the two
+ * never collide.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -17,7 +18,7 @@ import { SLOT_COUNT, slotOf } from '../ring/slots.ts';
 /** A byte string made by `rowKeyOf`. */
 export type RowKey = ByteString;
 
-/** First byte of a node's own records in storage; never replicated. */
+/** The first byte of the node's metadata records, which are never replicated. */
 export const META_PREFIX: ByteString = '\xff';
 
 const slotPrefixes: string[] = new Array(SLOT_COUNT);
@@ -27,15 +28,15 @@ for (let slot = 0; slot < SLOT_COUNT; slot++) {
 
 const keyEnd = '\x00\x00';
 
-/** Keys up to this length are turned into row keys in one pass. */
+/** Keys up to this length are encoded in a single pass. */
 const shortKeyLength = 60;
 const openBrace = 0x7b;
 
-/** An update asks for the same key many times in a row, and the same string need not be hashed again. */
+/** A one-entry cache: an update encodes the same key many times in a row. */
 let lastKey: ByteString | undefined;
 let lastRowKey: RowKey = '';
 
-/** The row key of a whole key (a string, or the head of a collection). */
+/** Returns the row key of a user key: of a string, or of a collection's head row. */
 export function rowKeyOf(key: ByteString): RowKey {
   if (key !== lastKey) {
     lastRowKey = makeRowKey(key);
@@ -51,7 +52,7 @@ function makeRowKey(key: ByteString): RowKey {
   let crc = 0;
   for (let i = 0; i < length; i++) {
     const code = key.charCodeAt(i);
-    // A hash tag, or a zero byte to be escaped.
+    // A hash tag, or a zero byte that needs escaping.
     if (code === openBrace || code === 0) return rowKeyOfAny(key);
     crc = crc16Step(crc, code);
     codes[i + 2] = code;
@@ -68,42 +69,42 @@ function rowKeyOfAny(key: ByteString): RowKey {
   return slotPrefixes[slotOf(key)]! + escapeKey(key) + keyEnd;
 }
 
-/** The row key of one element of a collection. */
+/** Returns the row key of a collection's part row. */
 export function elementRowKeyOf(key: ByteString, element: ByteString): RowKey {
   return rowKeyOf(key) + element;
 }
 
-/** Whether a row key is that of a whole key, and of no element. */
+/** Returns true if the row key has no element. */
 export function isHeadKey(rowKey: RowKey): boolean {
-  // Elements end otherwise.
+  // An element never ends with a zero byte.
   return rowKey.charCodeAt(rowKey.length - 1) === 0;
 }
 
-/** The slot a row lies in: its first two bytes. */
+/** Returns the row's slot: the first two bytes. */
 export function rowKeySlot(rowKey: RowKey): number {
   return (rowKey.charCodeAt(0) << 8) | rowKey.charCodeAt(1);
 }
 
-/** The user's key of a row key. */
+/** Extracts the user key. */
 export function rowKeyUserKey(rowKey: RowKey): ByteString {
   const end = rowKeyEnd(rowKey);
   const escaped = rowKey.slice(2, end);
   return escaped.includes('\x00') ? escaped.replaceAll('\x00\x01', '\x00') : escaped;
 }
 
-/** The element part of a row key; empty for a head row. */
+/** Extracts the element, which is empty for a head row. */
 export function rowKeyElement(rowKey: RowKey): ByteString {
   return rowKey.slice(rowKeyEnd(rowKey) + 2);
 }
 
-/** First row key of a slot; with `slot` 16384, the end of all rows. */
+/** Returns the first row key of a slot. Slot 16384 gives the end of all rows. */
 export function slotStart(slot: number): ByteString {
   return String.fromCharCode(slot >> 8, slot & 0xff);
 }
 
 /**
- * Whether a byte string from a peer has the form of a row key: a slot, and a key with its zero bytes
- * written as they must be, so that no two row keys mean the same key.
+ * Returns true if a byte string from a peer is a well-formed row key: a valid slot and a canonically escaped
+ * key, so that no two row keys denote the same key.
  */
 export function isRowKey(text: ByteString): boolean {
   return text.length >= 4 && text.charCodeAt(0) < 0x40 && rowKeyEnd(text) >= 0;

@@ -1,6 +1,7 @@
 /**
- * Where the values of a collection lie: in its head, and of a large one in parts (`parts.ts`). A layout may be kept for long, and then follows
- * what others write: the newest of all values of a name is shown.
+ * Maps a collection's entries to the rows that hold them: the head row and, in a large collection, part rows
+ * (`parts.ts`). A cached layout is updated as other nodes write. If a name occurs in several rows, its newest
+ * value is visible.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -18,10 +19,13 @@ const noValue: NamedValue = { value: new Uint8Array(0), expireAt: 0 };
 
 const noRow = (): undefined => undefined;
 
-/** The part that was read last, and all that its row holds, if more than one value was asked of it. */
+/** The part read last, with its decoded values once more than one has been requested. */
 let lastRead: { part: Part; stamp: Stamp; values: Map<ByteString, Sibling<Version>> | undefined } | undefined;
 
-/** A value in the row of a part. Most commands ask for one, or for one after the other: only then the row is read as a whole. */
+/**
+ * Reads a value from a part row. The first read searches the encoded row; only a second one decodes all of
+ * it.
+ */
 function readNamed(part: Part, row: Row, name: ByteString): Sibling<Version> | undefined {
   if (lastRead?.part !== part || compareRowStamp(row, lastRead.stamp) !== 0) {
     lastRead = { part, stamp: rowStamp(row), values: undefined };
@@ -40,7 +44,7 @@ function readNamed(part: Part, row: Row, name: ByteString): Sibling<Version> | u
   return lastRead.values.get(name);
 }
 
-/** Which values of a row count. */
+/** Selects the live values of a row. */
 export type IsAlive = (sibling: Sibling<Version>) => boolean;
 
 export class Layout {
@@ -48,21 +52,27 @@ export class Layout {
   entries: Entries;
   readonly head: Part = new Part('');
   parts: Parts | undefined = undefined;
-  /** There are parts that are not laid on yet: only what the collection is as a whole can be seen and changed. */
+  /** True until the parts are loaded and indexed. Only whole-collection operations are possible meanwhile. */
   isClosed = false;
-  /** A row that was here is not any more: its storage did not take it. */
+  /** True if a loaded row has disappeared, because its write to storage failed. */
   isLost = false;
-  /** Told of that before anybody is: they may have it looked for, and throw for whoever needs it to come again. */
+  /**
+   * Called before the loss is reported to the reader. It may start fetching the row, and throw to make the
+   * reader retry.
+   */
   onLost: (() => void) | undefined = undefined;
-  /** The row of a part, by its element. */
+  /** Returns a part's row, given its element. */
   rowOf: (element: ByteString) => Row | undefined = noRow;
   #expiring: Expiring | undefined = undefined;
-  /** While it is closed: brings the values of all parts in order. */
+  /** Sorts the entries of all parts while they are being loaded. */
   #sorter: EntrySorter | undefined = undefined;
-  /** Parts that changed meanwhile. */
+  /** Deferred reloads of parts that changed during the sort. */
   #late: (() => void)[] = [];
 
-  /** @param siblings the values in the head, in order @param series what the head tells of its parts */
+  /**
+   * @param siblings the head row's values, in order
+   * @param series the head row's part digests
+   */
   constructor(
     limits: PartLimits,
     kind: number,
@@ -84,18 +94,21 @@ export class Layout {
     }
   }
 
-  /** What an entry adds to the head; what lies in a part does not count. */
+  /** Returns the bytes that an entry adds to the head row; 0 if it is in a part. */
   bytesInHead(entry: Entry | undefined): number {
     if (entry === undefined || (entry.part !== undefined && entry.part !== this.head)) return 0;
     return bytesOfEntry(entry);
   }
 
-  /** @throws CodedError where the row of a part is damaged, or is being changed by somebody else */
+  /**
+   * Returns an entry's value. @throws CodedError if its part row is damaged or being changed by another
+   * writer
+   */
   valueOf({ name, value, part }: Entry): NamedValue {
     if (typeof value === 'object') return value;
     if (typeof value === 'number') return valueOfScore(value);
     const own = letterOf(this.kind) + name;
-    // Who goes from value to value does not have the row fetched and checked for each.
+    // Avoid fetching and verifying the row again for each value of a scan.
     const isRead = lastRead?.part === part && compareStamps(lastRead!.stamp, part!.stamp) === 0;
     const known = isRead ? lastRead!.values?.get(own) : undefined;
     if (known !== undefined) return known.value;
@@ -119,25 +132,31 @@ export class Layout {
     throw new CodedError('unavailable', 'fail', 'a part of the collection is not here any more; try again');
   }
 
-  /** What a part holds, to be changed. @throws CodedError if that is not what was laid on */
+  /** Returns a part's versions for modification. @throws CodedError if the row differs from the one loaded */
   versionsOf(part: Part): RowVersions {
     const row = this.#rowAt(part);
     const isSame = row === undefined ? part.stamp === STAMP_NONE : compareRowStamp(row, part.stamp) === 0;
     return isSame || part.entries.length === 0 ? versionsOfRow(row) : this.#lost();
   }
 
-  /** Whether each value in the row of a part has an entry: none is dead, hidden or expired. @param set what `versionsOf` gave */
+  /**
+   * Returns true if every value in the part's row has an entry: none is dead, hidden or expired.
+   * @param set the result of `versionsOf`
+   */
   knowsAll(part: Part, set: RowVersions): boolean {
     return this.#expiring === undefined && set.siblings.length === part.entries.length;
   }
 
-  /** What is kept in mind of a value that lies in a part. */
+  /** Returns what the index caches of a value in a part: a score, a set's empty value, or nothing. */
   #kept(value: NamedValue): Entry['value'] {
     if (this.kind === KIND_SORTED_SET) return scoreOfValue(value);
     return this.kind === KIND_SET ? noValue : undefined;
   }
 
-  /** Entries are written to the row of a part, or to the head. @param origins all names that were written */
+  /**
+   * Records that entries were written to a part or to the head row. @param origins all names that the write
+   * changed
+   */
   wrote(part: Part, entries: readonly Entry[], origins: ReadonlyMap<ByteString, unknown>): void {
     if (this.#expiring !== undefined)
       for (const { name } of part.entries) if (origins.has(name)) this.#expiring.changed(name);
@@ -153,14 +172,14 @@ export class Layout {
     }
     entry.part = part;
     if (part !== this.head) entry.value = this.#kept(value);
-    // Its bytes lie in memory that is cut into many pieces, all of which they would keep.
+    // Copy the value, or it would pin the whole slab that it was cut from.
     else if (this.parts !== undefined) entry.value = { ...value, value: new Uint8Array(value.value) };
   }
 
-  /** Lays on the row of a part, as it is now. */
+  /** Loads the current row of a part. */
   lay(element: ByteString, row: Row | undefined, isAlive: IsAlive): void {
     const parts = this.parts!;
-    // A part may come before the head that tells of its series, or long after all of it was deleted.
+    // A part may arrive before the head row that names its series, or long after the series was deleted.
     if (!parts.series.has(seriesOf(element))) return;
     const part = parts.part(element);
     if (row === undefined ? part.stamp === STAMP_NONE : compareRowStamp(row, part.stamp) === 0) return;
@@ -174,7 +193,7 @@ export class Layout {
       try {
         this.show(part, siblings);
       } catch (error) {
-        // The row of a rival could not be read: this one counts as laid on, and is only half shown.
+        // A conflicting row was unreadable, so this part counts as loaded but is only partly indexed.
         this.isLost = true;
         throw error;
       }
@@ -186,8 +205,8 @@ export class Layout {
   }
 
   /**
-   * Goes on putting the values of all parts in order, which takes a tenth of the time that it takes one by one.
-   * @returns whether that is done, and it is open
+   * Continues sorting the entries of all parts, which is ten times faster than inserting them one by one.
+   * @returns true once the index is complete
    */
   open(): boolean {
     const sorter = this.#sorter;
@@ -203,7 +222,7 @@ export class Layout {
     return true;
   }
 
-  /** Of a name that lies in several parts. */
+  /** Resolves a name that occurs in several parts to its newest value. */
   #showNewest(name: ByteString): void {
     const all: Entry[] = [];
     for (let entry = this.entries.get(name); entry !== undefined; entry = this.entries.get(name)) {
@@ -214,12 +233,12 @@ export class Layout {
     this.entries.swap(undefined, this.#newest(all));
   }
 
-  /** Shows what a row holds in the place of what it held. */
+  /** Replaces a row's entries in the index with its current values. */
   show(part: Part, siblings: readonly Sibling<Version>[]): void {
     const { doubles } = this.parts!;
     const gone = new Map(part.entries.map((entry) => [entry.name, entry]));
     const come: Entry[] = [];
-    // Most writes change one value of many: the others are not looked for in the orders, which is what takes time.
+    // Most writes change one value of many, so skip the costly index updates for the others.
     part.entries = entriesOf(siblings, this.kind, part).map((entry) => {
       this.#settle(entry, part);
       const before = gone.get(entry.name);
@@ -247,20 +266,23 @@ export class Layout {
     }
   }
 
-  /** Whether an entry is shown, without a rival, and tells all that a later one of its name and its row would. */
+  /**
+   * Returns true if the old entry can stand for the new one: it is visible, has no duplicate, and caches the
+   * same value.
+   */
   #mayStay(before: Entry, { name, value }: Entry): boolean {
     if (!Object.is(before.value, value) || this.parts!.doubles.has(name)) return false;
     return this.#expiring === undefined || this.entries.get(name) === before;
   }
 
-  /** Of entries of one name that lie in several rows the one that was written last. */
+  /** Returns the most recently written of several entries with the same name. */
   #newest(entries: readonly Entry[]): Entry | undefined {
     let newest: Entry | undefined;
     let shown: Sibling<Version> | undefined;
     for (const entry of entries) {
       const row = this.rowOf(entry.part!.element);
       const found = row === undefined ? undefined : findInRow(row, letterOf(this.kind) + entry.name);
-      // A row that has changed, and is laid on in a moment, may not hold it any more.
+      // A row that has changed and is about to be reloaded may no longer contain the name.
       const isNewer = found !== undefined && (shown === undefined || compareNamed(found, shown) > 0);
       if (newest !== undefined && !isNewer) continue;
       newest = entry;
@@ -269,7 +291,7 @@ export class Layout {
     return newest;
   }
 
-  /** Time has passed: fields expire. */
+  /** Removes the fields that have expired by `wall`. */
   expire(wall: number): void {
     const expiring = this.#expiring;
     if (expiring === undefined) return;
@@ -283,7 +305,7 @@ export class Layout {
   }
 }
 
-/** Of several values that were written at once the last by the clock is shown: they stand side by side. */
+/** Builds a row's entries. Concurrent values of a name are adjacent, and the latest one is used. */
 function entriesOf(siblings: readonly Sibling<Version>[], kind: number, part: Part): Entry[] {
   const letter = kind === 0 ? '' : letterOf(kind);
   const entries: Entry[] = [];

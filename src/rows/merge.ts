@@ -1,11 +1,11 @@
 /**
- * Merge: of two rows of one key it gives the row that both replicas should hold.
+ * Merges two rows of one key into the row that both replicas should hold.
  *
- * It is commutative, associative and idempotent, so order and repetition of messages do not matter, and quorum
- * writes, read repair, hints, join and restore all use it. Under policy `last-write-wins` it is the greater row of a
- * total order: by stamp, and for equal stamps (which only damage or a reused dot can bring) by bytes, so that
- * replicas agree even then. Rows of siblings merge what they know (`siblings.ts`), and then the result may be neither
- * of the two.
+ * The merge is commutative, associative and idempotent, so reordered or duplicated messages are harmless.
+ * Quorum writes, read repair, hints, joins and restores all use it. Under `last-write-wins` it picks the
+ * greater timestamp, and on a tie (possible only through damage or a reused dot) the greater bytes, so that
+ * replicas still agree. Siblings rows merge their version sets (`siblings.ts`), and the result may differ
+ * from both inputs.
  */
 
 import { compareBytes, equalBytes } from '../base/bytes.ts';
@@ -15,7 +15,7 @@ import type { Row } from './row.ts';
 import { compareRowStamps, KIND_SIBLINGS } from './row.ts';
 import { isSiblingsRow, rowOfVersions, versionsOfRow } from './siblings.ts';
 
-/** What is to be held of two rows of one key. Returns one of its arguments unless it differs from both. */
+/** Returns the merged row, which is one of the arguments unless it differs from both. */
 export function mergeRows(rowKey: RowKey, a: Row, b: Row): Row {
   const order = compareRowStamps(a, b);
   if (a[1]! >= KIND_SIBLINGS || b[1]! >= KIND_SIBLINGS) return order === 0 ? a : mergeSiblings(rowKey, a, b);
@@ -26,7 +26,7 @@ export function mergeRows(rowKey: RowKey, a: Row, b: Row): Row {
 function mergeSiblings(rowKey: RowKey, a: Row, b: Row): Row {
   const [one, other] = [versionsOfRow(a), versionsOfRow(b)];
   const set = mergeSets(one, other);
-  // Mostly one side knows all that the other does: then nothing is made anew.
+  // Usually one side subsumes the other, and no new row has to be encoded.
   if (isSiblingsRow(a) && isSameSet(set, one)) return a;
   if (isSiblingsRow(b) && isSameSet(set, other)) return b;
   const merged = rowOfVersions(rowKey, set)!;

@@ -1,19 +1,19 @@
 /**
- * Names of the values in a collection. The first letter of a name says what kind of collection it belongs to; what follows is the
- * field of a hash, the member of a set, a position in a list, and so on. A capital letter begins the names under which a head tells of its
- * parts (`parts.ts`). A plain value has no name.
+ * The names of a collection's values. The first letter gives the collection's kind, and the rest is the hash
+ * field, set member, list position, and so on. Names with a capital letter hold the head row's part digests
+ * (`parts.ts`). A plain value has no name.
  */
 
 import { type ByteString, readU48, writeU48 } from '../base/bytes.ts';
 import { KIND_STRING } from './row.ts';
 
-/** Kinds of rows that are collections. */
+/** The row kinds of collections. */
 export const KIND_HASH = 16;
 export const KIND_SET = 17;
 export const KIND_SORTED_SET = 18;
 export const KIND_LIST = 19;
 export const KIND_STREAM = 20;
-/** No kind of value: what is said of the collection beside its values. */
+/** The pseudo-kind of markers, which describe the whole collection. */
 const kindAside = 15;
 
 const letters: ReadonlyMap<number, string> = new Map([
@@ -24,9 +24,9 @@ const letters: ReadonlyMap<number, string> = new Map([
   [KIND_STREAM, 'x'],
 ]);
 
-/** The one name under which the time of expiry of a collection stands. */
+/** The name of the marker that holds the collection's expiry. */
 export const EXPIRY_NAME: ByteString = 't';
-/** The one under which stands what was deleted of its parts (`parts.ts`). */
+/** The name of the marker that records which values in the parts were deleted (`parts.ts`). */
 export const DELETED_NAME: ByteString = 'd';
 
 const kinds: ReadonlyMap<string, number> = new Map([
@@ -38,13 +38,13 @@ const kinds: ReadonlyMap<string, number> = new Map([
   [DELETED_NAME, kindAside],
 ]);
 
-/** The same by the code of the letter: it is asked of each value that is read. */
+/** The same, indexed by character code, because it is consulted for every value read. */
 const kindsByCode = Uint8Array.from(
   { length: 256 },
   (_, code) => kinds.get(String.fromCharCode(code)) ?? KIND_STRING,
 );
 
-/** Whether a name is that of no value, but of something that is said of the whole. */
+/** Returns true if the name is that of a marker rather than a value. */
 export function isAside(name: ByteString | undefined): boolean {
   return name === EXPIRY_NAME || name === DELETED_NAME;
 }
@@ -53,12 +53,12 @@ export function isCollectionKind(kind: number): boolean {
   return kind > kindAside && letters.has(kind);
 }
 
-/** Of a kind of collection. */
+/** Returns the name prefix of a collection kind. */
 export function letterOf(kind: number): string {
   return letters.get(kind)!;
 }
 
-/** What begins the names that tell of its parts. */
+/** Returns the name prefix of the kind's part digests. */
 export function partsLetterOf(kind: number): string {
   return letterOf(kind).toUpperCase();
 }
@@ -68,28 +68,34 @@ export function isSeriesName(name: ByteString): boolean {
   return letter >= 0x41 && letter <= 0x5a;
 }
 
-/** What kind of collection a value belongs to; `KIND_STRING` without a name. */
+/** Returns the kind of collection that a name belongs to, or `KIND_STRING` if there is no name. */
 export function kindOfName(name: ByteString | undefined): number {
   return name === undefined || name === '' ? KIND_STRING : kindsByCode[name.charCodeAt(0)]!;
 }
 
-/** The time of a collection, milliseconds. */
+/** A collection's lifetime, in milliseconds. */
 export interface Lifetime {
-  /** The wall time at which all of it expires; 0 never. */
+  /** The wall-clock time at which the whole collection expires; 0 for never. */
   readonly expireAt: number;
-  /** The timestamp at which the one before it had expired: what was written earlier went with that, whoever hands it in. Else 0. */
+  /**
+   * The timestamp at which the key's previous collection expired, or 0. Older values belong to that one, even
+   * if they arrive later.
+   */
   readonly begunAt: number;
-  /** The timestamp offset when this was written: values stamped before `expireAt + offsetMs` expire with the collection. */
+  /**
+   * The timestamp offset at the time of writing. Values timestamped before `expireAt + offsetMs` expire with
+   * the collection.
+   */
   readonly offsetMs: number;
 }
 
 export const LIFETIME_NONE: Lifetime = { expireAt: 0, begunAt: 0, offsetMs: 0 };
 
-/** The offset is left out where it is zero, which is the form that nodes of protocol 6 read. */
+/** A zero offset is omitted, which is the encoding that peer protocol 6 understands. */
 const lifetimeBytes = 12;
 const lifetimeWithOffsetBytes = 18;
 
-/** The value under `EXPIRY_NAME`. */
+/** Encodes the value of the `EXPIRY_NAME` marker. */
 export function expiryValue({ expireAt, begunAt, offsetMs }: Lifetime): Uint8Array {
   const value = new Uint8Array(offsetMs === 0 ? lifetimeBytes : lifetimeWithOffsetBytes);
   writeU48(value, 0, expireAt);

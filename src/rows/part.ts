@@ -1,4 +1,4 @@
-/** What is kept in mind of a row of a collection, and of a value in it. */
+/** The cached state of a collection's rows and entries. */
 
 import { type ByteString, byteString } from '../base/bytes.ts';
 import { murmur3 } from '../base/murmur3.ts';
@@ -7,41 +7,41 @@ import { isTombstone, type Row, rowStamp, STAMP_NONE, type Stamp } from './row.t
 
 export interface NamedValue {
   readonly value: Uint8Array;
-  /** Of this value alone, wall milliseconds; 0 never. */
+  /** This value's own expiry, in wall-clock milliseconds; 0 for never. */
   readonly expireAt: number;
   /**
-   * When these bytes were written: a write that only gives them another time of expiry keeps that. It says which lifetime of the collection
-   * they belong to. Left out: by the write to come.
+   * When the value's bytes were written; a write that changes only the expiry preserves it. It determines
+   * which lifetime of the collection the value belongs to. If omitted, it is the time of the upcoming write.
    */
   readonly origin?: HlcReading | undefined;
 }
 
 export interface Entry {
   readonly name: ByteString;
-  /** A score; undefined: it is looked up in its row. */
+  /** The value, a score, or undefined if it must be read from its row. */
   value: NamedValue | number | undefined;
-  /** Where it lies; undefined until it is written. */
+  /** The row that holds the entry; undefined until it is written. */
   part: Part | undefined;
 }
 
-/** How long the name of a series is, with which the elements of its parts begin. */
+/** The length of a series id, which prefixes the elements of its parts. */
 export const SERIES_BYTES = 12;
 
 export function seriesOf(element: ByteString): ByteString {
   return element.slice(0, SERIES_BYTES);
 }
 
-/** The two halves of a digest. */
+/** A 64-bit digest, as two 32-bit halves. */
 export type Digest = [number, number];
 
-/** A row of a collection, as far as it is kept in mind. */
+/** The cached state of one row of a collection. */
 export class Part {
-  /** What follows the key in its row key; empty for the head. */
+  /** The suffix of its row key; empty for the head row. */
   readonly element: ByteString;
   stamp: Stamp = STAMP_NONE;
-  /** Of its row. */
+  /** The size of its row. */
   bytes = 0;
-  /** The newest value of each name in it. */
+  /** The newest value of each name in the row. */
   entries: Entry[] = [];
   digest: Digest = [0, 0];
 
@@ -53,12 +53,12 @@ export class Part {
     return seriesOf(this.element);
   }
 
-  /** Its row is another one. */
+  /** Updates timestamp, size and digest for a new version of the row. */
   wrote(row: Row | undefined): void {
     this.stamp = row === undefined ? STAMP_NONE : rowStamp(row).slice();
     this.bytes = row?.length ?? 0;
     this.digest = [0, 0];
-    // When rows without values go is up to each replica.
+    // Empty rows are excluded from the digest, because each replica collects them at its own time.
     if (row === undefined || isTombstone(row)) return;
     const text = this.element + byteString(this.stamp);
     this.digest = [murmur3(text, 1), murmur3(text, 2)];

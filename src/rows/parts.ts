@@ -1,11 +1,12 @@
 /**
- * Parts: the rows beside the head of a large collection. A part is a row of named values like the head, under the key of the head and an
- * *element* of its own. Any value may lie in any part, and values never move but by being written: so each part is merged, handed on
- * and compared as every other row is, and no replica has to know of the others.
+ * Part rows, which hold most values of a large collection. Like the head row, a part is a row of named
+ * values; its key is the head row's plus an *element*. Any value may be in any part, and moves only when it
+ * is written. Each part is therefore merged, repaired and compared as an ordinary, independent row.
  *
- * The head names the *series* that its parts belong to, and tells of each series a digest of the stamps of its parts. Each write changes the
- * head too, so whoever has the newest head can tell whether they have all parts as well. What was deleted as a whole is told by the head alone:
- * a version vector of all that was deleted by then. What it covers is dead, wherever it still lies.
+ * The head row names the *series* that the parts belong to, with a digest of the parts' timestamps for each.
+ * Every write also changes the head row, so a node with the newest one can check that its parts are complete.
+ * Deleting the whole collection writes only the head row: a version vector that covers the deleted values, in
+ * whichever part they remain.
  */
 
 import { ByteReader, type ByteString, ByteWriter, byteString } from '../base/bytes.ts';
@@ -21,15 +22,24 @@ import { type Digest, type Entry, type NamedValue, Part, SERIES_BYTES } from './
 import type { Row, Stamp } from './row.ts';
 import { isAliveIn, type RowVersions, readEvent, type Version, writeEvent } from './siblings.ts';
 
-/** When a head is larger, what is written next goes to parts; and how large these are to be, bytes. */
+/**
+ * Size limits in bytes: `headBytes` is where writes start going to parts, and `partBytes` is a part's target
+ * size.
+ */
 export interface PartLimits {
   readonly headBytes: number;
-  /** The same of a hash with few fields, as objects are, which are mostly read; `headBytes` if left out. */
+  /**
+   * The head row limit for hashes with few fields, which are typically read-mostly objects. Defaults to
+   * `headBytes`.
+   */
   readonly objectBytes?: number;
   readonly partBytes: number;
-  /** Larger ones are kept in mind by another replica as well: to read them takes more than some milliseconds. */
+  /**
+   * Larger collections are also cached by a standby replica, because loading them takes more than a few
+   * milliseconds.
+   */
   readonly standbyBytes: number;
-  /** So many values of these a node keeps in mind; simulations set fewer than the usual ones. */
+  /** The number of values of large collections that a node caches. Simulations lower it. */
   readonly valuesKept?: number;
 }
 
@@ -42,7 +52,7 @@ export const PART_LIMITS: PartLimits = {
 
 const objectFieldsMax = 64;
 
-/** Up to so many bytes a collection of a kind and of so many values is one row. */
+/** Returns the size up to which a collection of this kind and number of values stays in one row. */
 export function headBytesOf(
   { headBytes, objectBytes = headBytes }: PartLimits,
   kind: number,
@@ -51,10 +61,10 @@ export function headBytesOf(
   return kind === KIND_HASH && values <= objectFieldsMax ? objectBytes : headBytes;
 }
 
-/** No row key of a whole key ends so. */
+/** Ends every element, which distinguishes part keys from head keys. */
 const elementEnd = 'p';
 
-/** Begins the names of what an event makes. */
+/** Encodes an event's dot, which identifies the series and parts that the write creates. */
 function nameOf({ actor, counter }: WriteEvent): ByteString {
   const writer = new ByteWriter(SERIES_BYTES);
   writer.u48(actor);
@@ -62,23 +72,23 @@ function nameOf({ actor, counter }: WriteEvent): ByteString {
   return byteString(writer.view());
 }
 
-/** The ends of the elements of all parts of a series. */
+/** Returns the range of elements of a series' parts. */
 export function elementsOf(series: ByteString): readonly [ByteString, ByteString] {
   return [series, `${series}\xff`];
 }
 
 export class Parts {
   readonly #all: Map<ByteString, Part> = new Map();
-  /** The digests of the parts of each series. */
+  /** The combined digest of each series' parts. */
   readonly series: Map<ByteString, Digest> = new Map();
-  /** Names that lie in several parts, since they were written at once on both sides of a partition. */
+  /** Names that occur in several parts, after concurrent writes on both sides of a network partition. */
   readonly doubles: Map<ByteString, Set<Part>> = new Map();
-  /** Where what is new goes. */
+  /** The part that receives new values. */
   #open: Part | undefined = undefined;
-  /** Parts with much room, each of them once. */
+  /** Mostly empty parts that can be refilled, without duplicates. */
   readonly #sparse: Part[] = [];
   readonly #isSparse: Set<Part> = new Set();
-  /** Bytes of all rows. */
+  /** The total size of all part rows. */
   bytes = 0;
   readonly #partBytes: number;
 
@@ -95,7 +105,7 @@ export class Parts {
     return part;
   }
 
-  /** The row of a part is another one. */
+  /** Records a new version of a part's row, and updates the digest of its series. */
   wrote(part: Part, row: Row | undefined): void {
     const digest = this.series.get(part.series);
     this.bytes -= part.bytes;
@@ -110,7 +120,10 @@ export class Parts {
     this.#isSparse.add(part);
   }
 
-  /** A part that still has much room. Those that are being written are passed over: `wrote` is told of them again. */
+  /**
+   * Takes a part that is less than half full. Parts in the current write are skipped; `recordWrite` queues
+   * them again.
+   */
   #takeSparse(placed: ReadonlyMap<Part, unknown>): Part | undefined {
     for (let part = this.#sparse.pop(); part !== undefined; part = this.#sparse.pop()) {
       this.#isSparse.delete(part);
@@ -120,8 +133,9 @@ export class Parts {
   }
 
   /**
-   * Shares out new values, and those that are written with them. What is only written anew stays where it is.
-   * @param origins where each name lay
+   * Assigns written entries to parts. If the write adds no new name, updated values stay in their parts;
+   * otherwise all go to the open part.
+   * @param origins the previous entry of each changed name
    */
   place(
     written: readonly Entry[],
@@ -134,7 +148,7 @@ export class Parts {
       placed.set(part, known);
       if (entry !== undefined) known.push(entry);
     };
-    // What is gone from a part, or is written elsewhere, is to be taken out of it.
+    // Rewrite every part that loses a value, whether deleted or moved.
     for (const [name, origin] of origins) {
       if (origin?.part !== undefined && origin.part.element !== '') put(origin.part);
       for (const part of this.doubles.get(name) ?? []) if (part.element !== '') put(part);
@@ -174,12 +188,12 @@ export class Parts {
   }
 }
 
-/** Name and value, and some bytes beside. */
+/** Returns the approximate encoded size of an entry. */
 export function bytesOfEntry({ name, value }: Entry): number {
   return name.length + (value as NamedValue).value.length + 30;
 }
 
-/** What a head says under the name of a series. */
+/** Encodes a series digest for the head row. */
 export function digestValue([high, low]: Digest): Uint8Array {
   const writer = new ByteWriter(8);
   writer.u32(high);
@@ -191,7 +205,9 @@ export function isSameDigest(a: Digest | undefined, b: Digest | undefined): bool
   return a !== undefined && b !== undefined && a[0] === b[0] && a[1] === b[1];
 }
 
-/** The series that a head tells of, and what it says of each; of one that was written at once by two it says nothing that holds. */
+/**
+ * The series named in a head row, with their digests. A digest is undefined if it was written concurrently.
+ */
 export type SeriesDigests = ReadonlyMap<ByteString, Digest | undefined>;
 
 const noSeries: SeriesDigests = new Map();
@@ -209,7 +225,7 @@ export function seriesIn(siblings: readonly Sibling<Version>[], kind: number): S
   return found ?? noSeries;
 }
 
-/** All that a head says to be deleted of its parts. */
+/** Returns the version vector of the values that the head row marks as deleted in its parts. */
 export function deletedIn({ siblings }: RowVersions): readonly WriteEvent[] {
   let vector: readonly WriteEvent[] = [];
   for (const { name, value } of siblings) {
@@ -222,7 +238,7 @@ export function deletedIn({ siblings }: RowVersions): readonly WriteEvent[] {
   return vector;
 }
 
-/** What of its parts a head declares dead, as a text. */
+/** Returns a comparable string that identifies which part values the head row declares dead. */
 export function limitsOf(set: RowVersions): string {
   const events = [...deletedIn(set), ...(set.register === undefined ? [] : [set.register.event])];
   return events.map(({ actor, counter }) => `${actor}-${counter}`).join();
@@ -234,7 +250,7 @@ export function deletedValue(vector: readonly WriteEvent[]): Uint8Array {
   return writer.take();
 }
 
-/** Whether a value in a part counts, by what the head says. */
+/** Returns a predicate that selects a part's live values according to the head row. */
 export function isAliveInPart(
   head: RowVersions,
   wall: number,

@@ -1,19 +1,19 @@
 /**
- * Rows: the unit that is stored, replicated, merged and repaired.
+ * Rows: the unit of storage, replication, merging and repair.
  *
- * A row *is* its encoded bytes: it is read from disk, compared, merged, sent and stored without being decoded.
+ * A row *is* its encoded bytes: it is read, compared, merged, sent and stored without being decoded.
  *
  * ```
  * offset size
- *   0     1   format version (1)
- *   1     1   kind: 0 tombstone, 1 string, 2 siblings, 3 siblings of which none is left, from 16 collections (`names.ts`)
- *   2     6   stamp: time, milliseconds (HLC)          ┐
- *   8     2   stamp: logical counter (HLC)             │ the 20 stamp bytes: their byte
- *  10     6   stamp: actor that issued it              │ order is the order of stamps
- *  16     6   dot counter of that actor                ┘ (22 - 2); of siblings a digest, see `siblings.ts`
- *  22     6   expireAt, milliseconds since 1970; 0 never
- *  28     4   CRC-32 of the row key, the 28 bytes before, and the value
- *  32     …   value
+ *  0     1   format version (1)
+ *  1     1   kind: 0 tombstone, 1 string, 2 siblings, 3 siblings with no value, 16+ collections (`names.ts`)
+ *  2     6   timestamp: time in milliseconds (HLC)    ┐
+ *  8     2   timestamp: logical counter (HLC)         │ 20 bytes whose byte order is timestamp order;
+ * 10     6   timestamp: actor                         │ in a siblings row, actor and counter
+ * 16     6   timestamp: the actor's dot counter       ┘ hold a digest (see `siblings.ts`)
+ * 22     6   expireAt, milliseconds since 1970; 0 for never
+ * 28     4   CRC-32 of the row key, the preceding 28 bytes and the value
+ * 32     …   value
  * ```
  */
 
@@ -22,10 +22,10 @@ import { crc32, crc32Short, crc32Text } from '../base/crc32.ts';
 import { Slab } from '../base/slab.ts';
 import type { RowKey } from './key.ts';
 
-/** An encoded row. Never changed once made. */
+/** An encoded row. Immutable. */
 export type Row = Uint8Array;
 
-/** The 20 stamp bytes of a row. */
+/** The 20 timestamp bytes of a row. */
 export type Stamp = Uint8Array;
 
 export const ROW_HEADER_BYTES = 32;
@@ -36,19 +36,19 @@ const stampEnd = stampStart + STAMP_BYTES;
 
 export const KIND_TOMBSTONE = 0;
 export const KIND_STRING = 1;
-/** A version set (`siblings.ts`): with values to show, and with none. */
+/** A version set (`siblings.ts`) with live values, and one without. */
 export const KIND_SIBLINGS = 2;
 export const KIND_SIBLINGS_DEAD = 3;
 
-/** The stamp below every stamp: of a row that is not there. */
+/** The minimum timestamp, used for a missing row. */
 export const STAMP_NONE: Stamp = new Uint8Array(STAMP_BYTES);
 
-/** What a row says, without its stamp: what a request writes and an update function sees. */
+/** A row's contents without its timestamp: what a request writes and an update function sees. */
 export interface RowBody {
   /** `KIND_STRING`, or `KIND_TOMBSTONE` for a delete. */
   readonly kind: number;
   readonly value: Uint8Array;
-  /** Wall time in milliseconds from which on the row is dead; 0 never. */
+  /** The wall-clock time in milliseconds at which the row expires; 0 for never. */
   readonly expireAt: number;
 }
 
@@ -56,12 +56,13 @@ export interface RowBody {
 export const BODY_TOMBSTONE: RowBody = { kind: KIND_TOMBSTONE, value: new Uint8Array(0), expireAt: 0 };
 
 /**
- * What a command puts to delete a key that it found absent; recognised by identity. It is no change for WATCH or for events. The round
- * makes sure that no other replica holds the key (`src/node/requests/batches/unseen-rows.ts`).
+ * The body that a command writes to delete a key that it found absent; compared by identity. WATCH and
+ * keyspace events do not see it as a change. The update batch checks that no other replica holds the key
+ * (`src/node/requests/batches/unseen-rows.ts`).
  */
 export const BODY_DELETE_UNSEEN: RowBody = { ...BODY_TOMBSTONE };
 
-/** Who wrote when: the parts of a stamp. */
+/** The decoded fields of a timestamp. */
 export interface StampParts {
   readonly time: number;
   readonly logical: number;
@@ -74,14 +75,14 @@ const passingBytes = 65_536;
 const passingMemory = new ArrayBuffer(passingBytes);
 
 /**
- * Encodes a row. The value is copied. The row's memory is part of a slab: whoever keeps a row for long
- * copies it (storage engines do).
+ * Encodes a row, copying the value. The row is allocated from a shared slab, so long-term holders, such as
+ * storage engines, must copy it.
  */
 export function encodeRow(rowKey: RowKey, body: RowBody, stamp: StampParts): Row {
   return encodeInto(slab.take(ROW_HEADER_BYTES + body.value.length), rowKey, body, stamp);
 }
 
-/** A row for who only reads its body. It has neither stamp nor checksum, so no replica takes it. */
+/** Encodes a row only for reading its body. It has no timestamp or checksum, so no replica accepts it. */
 export function rowOfBody({ kind, value, expireAt }: RowBody): Row {
   const row = slab.take(ROW_HEADER_BYTES + value.length);
   row[1] = kind;
@@ -92,7 +93,7 @@ export function rowOfBody({ kind, value, expireAt }: RowBody): Row {
 
 let passing: Row = new Uint8Array(0);
 
-/** As `encodeRow`, for a row that is copied at once: its bytes are only good until the next call. */
+/** Like `encodeRow`, but into a shared buffer that is valid only until the next call. */
 export function encodeRowPassing(rowKey: RowKey, body: RowBody, stamp: StampParts): Row {
   const length = ROW_HEADER_BYTES + body.value.length;
   if (length > passingBytes) return encodeRow(rowKey, body, stamp);
@@ -114,7 +115,7 @@ function encodeInto(row: Uint8Array, rowKey: RowKey, body: RowBody, stamp: Stamp
   return row;
 }
 
-/** Encodes the 20 bytes of a stamp alone. */
+/** Encodes a standalone 20-byte timestamp. */
 export function encodeStamp(stamp: StampParts): Stamp {
   const bytes = new Uint8Array(STAMP_BYTES);
   writeU48(bytes, 0, stamp.time);
@@ -125,7 +126,7 @@ export function encodeStamp(stamp: StampParts): Stamp {
   return bytes;
 }
 
-/** Whether the bytes are a row of this version, whole, and meant for this row key. */
+/** Returns true if the bytes are a row of this format whose checksum matches this row key. */
 export function isRowIntact(rowKey: RowKey, row: Row): boolean {
   return (
     row.length >= ROW_HEADER_BYTES && row[0] === formatVersion && readU32(row, 28) === checksum(rowKey, row)
@@ -143,7 +144,7 @@ export function rowKind(row: Row): number {
   return row[1]!;
 }
 
-/** Stamp time, milliseconds. */
+/** Returns the time of the row's timestamp, in milliseconds. */
 export function rowTime(row: Row): number {
   return readU48(row, 2);
 }
@@ -160,22 +161,22 @@ export function rowCounter(row: Row): number {
   return readU48(row, 16);
 }
 
-/** Wall time of expiry in milliseconds; 0 never. */
+/** Returns the wall-clock expiry in milliseconds, or 0 for never. */
 export function rowExpireAt(row: Row): number {
   return readU48(row, 22);
 }
 
-/** The value, as a view. */
+/** Returns a view of the value. */
 export function rowValue(row: Row): Uint8Array {
   return new Uint8Array(row.buffer, row.byteOffset + ROW_HEADER_BYTES, row.length - ROW_HEADER_BYTES);
 }
 
-/** The row's stamp, as a view. */
+/** Returns a view of the timestamp. */
 export function rowStamp(row: Row): Stamp {
   return new Uint8Array(row.buffer, row.byteOffset + stampStart, STAMP_BYTES);
 }
 
-/** Time of a bare stamp, milliseconds. */
+/** Returns the time of a standalone timestamp, in milliseconds. */
 export function stampTime(stamp: Stamp): number {
   return readU48(stamp, 0);
 }
@@ -184,7 +185,7 @@ export function stampLogical(stamp: Stamp): number {
   return (stamp[6]! << 8) | stamp[7]!;
 }
 
-/** Order of two stamps: time, then logical counter, then actor, then dot counter. */
+/** Compares timestamps by time, logical counter, actor and dot counter. */
 export function compareStamps(a: Stamp, b: Stamp): number {
   for (let i = 0; i < STAMP_BYTES; i++) {
     const difference = a[i]! - b[i]!;
@@ -193,7 +194,7 @@ export function compareStamps(a: Stamp, b: Stamp): number {
   return 0;
 }
 
-/** Order of a row's stamp and a bare one. */
+/** Compares a row's timestamp with a standalone one. */
 export function compareRowStamp(row: Row, stamp: Stamp): number {
   for (let i = 0; i < STAMP_BYTES; i++) {
     const difference = row[stampStart + i]! - stamp[i]!;
@@ -202,7 +203,7 @@ export function compareRowStamp(row: Row, stamp: Stamp): number {
   return 0;
 }
 
-/** Order of two rows of one key by their stamps. */
+/** Compares two rows by timestamp. */
 export function compareRowStamps(a: Row, b: Row): number {
   for (let i = stampStart; i < stampEnd; i++) {
     const difference = a[i]! - b[i]!;
@@ -211,14 +212,14 @@ export function compareRowStamps(a: Row, b: Row): number {
   return 0;
 }
 
-/** Whether the row says only that something is dead. */
+/** Returns true if the row only records a deletion. */
 export function isTombstone(row: Row): boolean {
   return row[1] === KIND_TOMBSTONE || row[1] === KIND_SIBLINGS_DEAD;
 }
 
 /**
- * Whether the row holds a value that expired before `wall` and that its stamp can do without. Siblings keep
- * theirs until they go as a whole: their stamp says which there are.
+ * Returns true for a string row that expired before `wall`, whose value can be dropped. Siblings rows keep
+ * their values until the whole row is collected, because their timestamp is derived from them.
  */
 export function isExpired(row: Row, wall: number): boolean {
   const expireAt = rowExpireAt(row);
@@ -226,9 +227,9 @@ export function isExpired(row: Row, wall: number): boolean {
 }
 
 /**
- * When a row died or will die, as a timestamp in milliseconds: a deleted one at its stamp, one with an expiry then, never
- * before its stamp; Infinity for one that lasts.
- * @param offsetMs the timestamp offset of the cluster: an expiry time is a wall time
+ * Returns when a row died or will die, as a timestamp time in milliseconds: its own time for a tombstone, its
+ * expiry (but not before its own time) if it has one, and otherwise Infinity.
+ * @param offsetMs the cluster's timestamp offset, which converts the wall-clock expiry
  */
 export function rowDeathTime(row: Row, offsetMs: number): number {
   const expireAt = rowExpireAt(row);
@@ -237,8 +238,8 @@ export function rowDeathTime(row: Row, offsetMs: number): number {
 }
 
 /**
- * The tombstone with a row's own stamp: what is left of it when its value is taken out. It keeps the time
- * of expiry, so that every replica agrees when it died.
+ * Returns a tombstone with the row's own timestamp. It keeps the expiry, so that all replicas agree on when
+ * the row died.
  */
 export function tombstoneOf(rowKey: RowKey, row: Row): Row {
   const time = rowTime(row);
@@ -251,14 +252,14 @@ export function tombstoneOf(rowKey: RowKey, row: Row): Row {
   });
 }
 
-/** Whether a reader sees something: not a tombstone, and not past its time. */
+/** Returns true if the row exists, is not a tombstone, and has not expired. */
 export function isRowLive(row: Row | undefined, wall: number): row is Row {
   if (row === undefined || isTombstone(row)) return false;
   const expireAt = rowExpireAt(row);
   return expireAt === 0 || expireAt > wall;
 }
 
-/** The body of a live row, or undefined for a dead or missing one. */
+/** Returns the body of a live row, or undefined. */
 export function liveBody(row: Row | undefined, wall: number): RowBody | undefined {
   if (!isRowLive(row, wall)) return undefined;
   return { kind: rowKind(row), value: rowValue(row), expireAt: rowExpireAt(row) };

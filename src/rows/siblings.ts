@@ -1,10 +1,11 @@
 /**
- * Rows of keys under policy `siblings`: a version set (`src/causality/version-set.ts`) as the value of one row.
+ * Siblings rows: a version set (`src/causality/version-set.ts`) encoded as the value of one row. Used by the
+ * `siblings` policy and by collections.
  *
- * Such a row's stamp is made, not issued: the latest clock reading of all writes it knows of, then a digest of
- * what it knows. So equal stamps mean equal rows here too, and hash trees, reads and hints compare these rows as
- * they compare all others. Their order by stamps says nothing about which has seen which: two different ones are
- * always merged, and exchanged both ways (`isMade`).
+ * The timestamp of such a row is *derived*, not issued: the latest clock reading among its writes, followed
+ * by a digest of its causal state. Equal timestamps thus still mean equal rows, so Merkle trees, reads and
+ * hints compare these rows like any other. But their order says nothing about causality: two different rows
+ * are always merged and exchanged in both directions (`isDerivedTimestamp`).
  *
  * ```
  * value:  u8 version (1)
@@ -13,18 +14,18 @@
  *         u16 count, then the siblings: event, expireAt u48, kind u8, u32 length, bytes
  * ```
  *
- * Where values have names (`collection.ts`) it is version 2. The kind of the row is then that of the collection, so that who reads only
- * the head knows it, and of each sibling, of which a u32 tells the count, there are
+ * Version 2 is for named values (`collection.ts`). The row's kind is then the collection's, so that the
+ * header alone shows the type. The sibling count is a u32, and each sibling is:
  *
  * ```
- *         u16 place of its actor in the vector, counter u48, time u48, logical u16, expireAt u48,
+ *         u16 index of its actor in the vector, counter u48, time u48, logical u16, expireAt u48,
  *         name (u16 length, bytes), value (u32 length, bytes)
  * ```
  *
- * Where the first bit of the place is set, the last 8 of these bytes are the value's origin: time u48, logical u16.
+ * If the top bit of the index is set, the last 8 bytes of the value are its origin: time u48, logical u16.
  *
- * A set in which a last-write-wins write is later by the clock than all others is that write's own row again
- * (all others are dead by it): `last-write-wins` and its short cuts need not know that there are siblings.
+ * A set whose last-write-wins write supersedes all others is encoded as that write's plain row, so the
+ * `last-write-wins` fast paths need not know about siblings.
  */
 
 import { ByteReader, type ByteString, ByteWriter, readU48, writeU32, writeU48 } from '../base/bytes.ts';
@@ -55,7 +56,7 @@ import {
   stampTime,
 } from './row.ts';
 
-/** The value of a sibling: what a `RowBody` says. */
+/** A sibling's value, with the fields of a `RowBody`. */
 export interface Version {
   readonly kind: number;
   readonly value: Uint8Array;
@@ -70,38 +71,38 @@ const formatVersion = 1;
 const formatVersionNamed = 2;
 const bodyNone: Uint8Array = new Uint8Array(0);
 const eventBytes = 20;
-/** What stands before the name of a value. */
+/** The size of the fixed fields before a value's name. */
 const namedHeadBytes = 22;
-/** In the place of an actor: the value ends with its origin. */
+/** Set in the actor index if the value ends with its origin. */
 export const ORIGIN_BIT = 0x8000;
 export const ORIGIN_BYTES = 8;
 
 /**
- * A row of siblings that a write makes has at most so many bytes. Merging adds up what nodes that did not hear of each
- * other made, and that still has to fit in a frame: 15 times this does (`FRAME_BYTES_MAX`).
+ * The maximum size of a siblings row that a write may produce. Merging adds up concurrent rows, and the
+ * result must still fit a frame: 15 rows of this size do (`FRAME_BYTES_MAX`).
  */
 export const SIBLINGS_BYTES_MAX: number = 4 * 1024 * 1024;
 
-/** The first bit of a made stamp's digest, which the actors of issued stamps do not have. */
+/** The top bit of the actor field: set in derived timestamps, and never in real actors. */
 const madeBit = 0x8000_0000_0000;
 
-/** Whether a row is a version set. */
+/** Returns true if the row holds a version set. */
 export function isSiblingsRow(row: Row): boolean {
   return rowKind(row) >= KIND_SIBLINGS;
 }
 
-/** The kind of value that readers see: siblings without names are strings. */
+/** Returns the kind that readers see: unnamed siblings are strings. */
 export function shownKind(row: Row): number {
   const kind = rowKind(row);
   return kind === KIND_SIBLINGS || kind === KIND_SIBLINGS_DEAD ? KIND_STRING : kind;
 }
 
-/** Whether a stamp was made of what a row of siblings knows; its order then says nothing. */
+/** Returns true if the timestamp is derived from a version set, in which case its order is meaningless. */
 export function isMade(stamp: Stamp): boolean {
   return (stamp[8]! & 0x80) !== 0;
 }
 
-/** Writes an event: 20 bytes. */
+/** Encodes an event in 20 bytes. */
 export function writeEvent(writer: ByteWriter, event: WriteEvent): void {
   writer.u48(event.actor);
   writer.u48(event.counter);
@@ -116,7 +117,7 @@ export function readEvent(reader: ByteReader): WriteEvent {
   return { actor, counter, time, logical: reader.u16() };
 }
 
-/** The versions of any row; of a last-write-wins row a register alone. */
+/** Decodes any row as a version set. A last-write-wins row becomes just a register. */
 export function versionsOfRow(row: Row | undefined): RowVersions {
   if (row === undefined) return emptySet();
   if (isSiblingsRow(row)) return decode(rowValue(row));
@@ -132,14 +133,14 @@ export function versionsOfRow(row: Row | undefined): RowVersions {
   return { vector: [], register: { event, expireAt, value }, siblings: [] };
 }
 
-/** Of a value that is not stored yet. */
+/** Returns the version set of a value that is not stored yet. */
 export function versionsOfBody({ kind, value, expireAt }: RowBody): RowVersions {
   if (kind === KIND_TOMBSTONE) return emptySet();
   const event = { time: Number.MAX_SAFE_INTEGER, logical: 0, actor: 0, counter: 0 };
   return { vector: [], register: { event, expireAt, value: { kind, value, expireAt } }, siblings: [] };
 }
 
-/** @throws CodedError for what no row of this version holds. */
+/** @throws CodedError if the payload is malformed */
 function decode(payload: Uint8Array): RowVersions {
   const reader = new ByteReader(payload);
   const version = reader.u8();
@@ -166,7 +167,7 @@ function decode(payload: Uint8Array): RowVersions {
   return { vector, register, siblings };
 }
 
-/** @param before the event of the value before: one write often makes many */
+/** @param before the previous value's event, which is reused if one write created both */
 function readNamed(
   reader: ByteReader,
   vector: readonly WriteEvent[],
@@ -185,7 +186,7 @@ function readNamed(
   return { event, name, value: readNamedVersion(reader, place, event, name, expireAt) };
 }
 
-/** What follows the name of a value. */
+/** Reads the part of a named value that follows its name. */
 function readNamedVersion(
   reader: ByteReader,
   place: number,
@@ -201,17 +202,14 @@ function readNamedVersion(
   return { kind: kindOfName(name), expireAt, value, origin };
 }
 
-/** Of values of one name that were written at once the greatest is shown: by when their bytes were written, then by their own writes. */
+/** Orders concurrent values of one name by origin, then by event. The greatest is the visible one. */
 export function compareNamed(a: Sibling<Version>, b: Sibling<Version>): number {
   const one = a.value.origin ?? a.event;
   const other = b.value.origin ?? b.event;
   return one.time - other.time || one.logical - other.logical || compareEvents(a.event, b.event);
 }
 
-/**
- * The value of a name in a row of named values, without a look at the others; of several that were written at once the one that is
- * shown. Undefined if there is none.
- */
+/** Returns the visible value of a name, if any, without decoding the row's other values. */
 export function findInRow(row: Row, name: ByteString): Sibling<Version> | undefined {
   const reader = new ByteReader(rowValue(row));
   const newer = (sibling: Sibling<Version>, other: Sibling<Version> | undefined): Sibling<Version> =>
@@ -221,7 +219,7 @@ export function findInRow(row: Row, name: ByteString): Sibling<Version> | undefi
   const vectorAt = reader.offset + 2;
   reader.skip(reader.u16() * eventBytes);
   if (reader.u8() !== 0) {
-    // The head of a collection where a plain value was before.
+    // A head row that replaced a plain value has a register, so decode it fully.
     for (const sibling of versionsOfRow(row).siblings)
       if (sibling.name === name) found = newer(sibling, found);
     return found;
@@ -246,7 +244,10 @@ export function findInRow(row: Row, name: ByteString): Sibling<Version> | undefi
   return found;
 }
 
-/** A reader of a row of siblings that stands at the count of its values. Undefined where they have no names, or there is a register. */
+/**
+ * Returns a reader positioned at the row's sibling count, or undefined if the values are unnamed or there is
+ * a register.
+ */
 export function namedValuesOf(row: Row): ByteReader | undefined {
   const reader = new ByteReader(row, ROW_HEADER_BYTES);
   if (reader.u8() !== formatVersionNamed) return undefined;
@@ -257,8 +258,8 @@ export function namedValuesOf(row: Row): ByteReader | undefined {
 type SeeWrite = (place: number, counter: number, time: number, logical: number) => void;
 
 /**
- * Shows which writes made the values of a row, without a look at the values: the place of the actor in the vector and the rest of the
- * event. False, and nothing is shown, for a row whose values have no names, or that has a register.
+ * Calls `visit` with the event of each value (the actor as its vector index), skipping the values. Returns
+ * false, without any call, if the values are unnamed or there is a register.
  */
 function seeWrites(row: Row, see: SeeWrite): boolean {
   const reader = namedValuesOf(row);
@@ -272,7 +273,7 @@ function seeWrites(row: Row, see: SeeWrite): boolean {
   return true;
 }
 
-/** Whether the vector of a row of siblings names an actor of whom this holds. Nothing else of the row is looked at. */
+/** Returns true if any actor in the row's vector satisfies `isWanted`. Reads only the vector. */
 export function hasActor(row: Row, isWanted: (actor: number) => boolean): boolean {
   const reader = new ByteReader(row, ROW_HEADER_BYTES + 1);
   for (let left = reader.u16(); left > 0; left--) {
@@ -282,13 +283,13 @@ export function hasActor(row: Row, isWanted: (actor: number) => boolean): boolea
   return false;
 }
 
-/** Of each actor that made values of a row of siblings the latest of these writes. @throws CodedError as `versionsOfRow` */
+/** Returns each actor's latest write among the row's values. @throws CodedError as `versionsOfRow` */
 export function writesIn(row: Row): readonly WriteEvent[] {
   const latest: (WriteEvent | undefined)[] = [];
   const isSeen = seeWrites(row, (place, counter, time, logical) => {
     const known = latest[place];
     if (known !== undefined && known.counter >= counter) return;
-    // Behind the version and the count.
+    // The vector follows the version byte and the count.
     const actor = readU48(row, ROW_HEADER_BYTES + 3 + place * eventBytes);
     latest[place] = { actor, counter, time, logical };
   });
@@ -307,20 +308,20 @@ const scratch: readonly [ByteWriter, ByteWriter] = [
   new ByteWriter(scratchBytes),
 ];
 
-/** Two empty writers for what is copied at once: the same ones each time, unless much is to be written. */
+/** Returns two empty writers for temporary use. They are shared unless `bytes` is large. */
 function scratchFor(bytes: number): readonly [ByteWriter, ByteWriter] {
   if (bytes > scratchBytes) return [new ByteWriter(bytes), new ByteWriter(1024)];
   for (const writer of scratch) writer.clear();
   return scratch;
 }
 
-/** The row of a version set; undefined for one that knows of no write. */
+/** Encodes a version set as a row. Returns undefined if the set contains no write. */
 export function rowOfVersions(rowKey: RowKey, set: RowVersions): Row | undefined {
   const { register } = set;
   const latest = latestReading(set.vector);
   if (latest === undefined) {
     if (register === undefined) return undefined;
-    // Later than all others, which are dead by it.
+    // The register supersedes all other writes, so encode it as a plain row.
     const { kind, value } = register.value ?? { kind: KIND_TOMBSTONE, value: bodyNone };
     return encodeRow(rowKey, { kind, value, expireAt: register.expireAt }, register.event);
   }
@@ -365,7 +366,7 @@ function writeNamed(payload: ByteWriter, causal: ByteWriter, { vector, siblings 
   for (const { name = '' } of siblings) length += namedHeadBytes + 2 + name.length;
   causal.reserve(length);
   payload.reserve(payloadBytes({ vector: [], register: undefined, siblings }));
-  // There is room, so that the bytes can be written as they are: this is most of what a change of a collection costs.
+  // Write directly into the reserved space: this loop dominates the cost of changing a collection.
   const { bytes } = payload;
   let at = payload.length;
   let place = 0;
@@ -401,7 +402,7 @@ function writeU16(bytes: Uint8Array, at: number, value: number): void {
   bytes[at + 1] = value;
 }
 
-/** The value written last, the register's included: it says what kind of value the key has. */
+/** Returns the most recently written value, including the register's. It determines the key's type. */
 function newestOf({ siblings, register }: RowVersions): Sibling<Version> | undefined {
   let newest: Sibling<Version> | undefined;
   if (register?.value !== undefined) newest = { event: register.event, value: register.value };
@@ -412,7 +413,7 @@ function newestOf({ siblings, register }: RowVersions): Sibling<Version> | undef
   return newest;
 }
 
-/** Room for the value of the row, so that large values are copied once. */
+/** Estimates the encoded size, so that large values are copied only once. */
 function payloadBytes({ vector, register, siblings }: RowVersions): number {
   let bytes = 64 + vector.length * 20 + (register?.value?.value.length ?? 0);
   for (const { value, name = '' } of siblings) bytes += 36 + name.length + value.value.length;
@@ -435,7 +436,7 @@ function isLater(event: WriteEvent, other: WriteEvent | undefined): boolean {
   return event.time > other.time || (event.time === other.time && event.logical > other.logical);
 }
 
-/** When the last value is gone; 0 if one is for ever, or there is none. */
+/** Returns when the last value expires; 0 if one never does, or there is none. */
 function lastExpiry({ register, siblings }: RowVersions): number {
   const { expireAt: whole, begunAt, offsetMs } = lifetimeOf(siblings);
   if (register?.value?.expireAt === 0) return 0;
@@ -450,7 +451,10 @@ function lastExpiry({ register, siblings }: RowVersions): number {
   return last;
 }
 
-/** When a collection expires as a whole, by who said so last, and when it began. What is written after it expired is another one. */
+/**
+ * Returns the collection's lifetime: the latest expiry written, and the greatest start time. Writes after the
+ * expiry start a new collection.
+ */
 function lifetimeOf(siblings: readonly Sibling<Version>[]): Lifetime {
   let newest: Sibling<Version> | undefined;
   let begunAt = 0;
@@ -464,7 +468,7 @@ function lifetimeOf(siblings: readonly Sibling<Version>[]): Lifetime {
   return { expireAt, begunAt, offsetMs };
 }
 
-/** 95 bits and the mark of a made stamp, as the actor and counter of a stamp. */
+/** Returns a 95-bit digest and the derived bit, as a timestamp's actor and counter. */
 function digestOf(causal: Uint8Array): [number, number] {
   const [a, b, c] = murmur3Thrice(causal);
   const actor = madeBit + (a & 0x7fff) * 0x1_0000_0000 + b;
@@ -472,8 +476,8 @@ function digestOf(causal: Uint8Array): [number, number] {
 }
 
 /**
- * The time of the oldest value a row of siblings still shows, or of the row: a state with it in may be as old as
- * that, whatever came later. Milliseconds.
+ * Returns the time of the oldest value in a siblings row, or of the row itself otherwise, in milliseconds.
+ * Later writes do not make that value any newer.
  */
 export function rowOldestTime(row: Row): number {
   if (!isSiblingsRow(row) || rowKind(row) === KIND_SIBLINGS_DEAD) return rowTime(row);
@@ -487,7 +491,7 @@ export function rowOldestTime(row: Row): number {
     set = versionsOfRow(row);
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
-    return rowTime(row); // a damaged row, of which nothing is known
+    return rowTime(row); // the row is damaged, so its values are unknown
   }
   const { siblings, register } = set;
   for (const { event } of siblings) oldest = Math.min(oldest, event.time);
@@ -495,7 +499,7 @@ export function rowOldestTime(row: Row): number {
   return oldest;
 }
 
-/** The row without the values that a flush declared dead; itself if there are none. */
+/** Removes the values at or below the flush mark. Returns the same row if there are none. */
 export function withoutFlushed(rowKey: RowKey, row: Row, flushedUpTo: Stamp): Row {
   const flushedAt = stampTime(flushedUpTo);
   if (flushedAt === 0 || !isSiblingsRow(row) || rowOldestTime(row) > flushedAt) return row;
@@ -505,17 +509,17 @@ export function withoutFlushed(rowKey: RowKey, row: Row, flushedUpTo: Stamp): Ro
 }
 
 /**
- * The row without the values from before `horizon` that `held` does not show; itself if there are none. Up to its
- * horizon a replica had all that the others had: what it does not show of that was overwritten, and whoever still
- * shows it has an old copy of a disk. The vector stays, so that they hear of it.
- * @param horizon milliseconds
+ * Removes the values from before `horizon` that the local row `held` lacks. Returns the same row if there are
+ * none. Up to its horizon this replica had every write, so those values were overwritten, and the sender has
+ * an old copy of a disk. The vector is kept, so that the sender learns of the overwrite.
+ * @param horizon in milliseconds
  */
 export function withoutSettled(rowKey: RowKey, row: Row, held: Row | undefined, horizon: number): Row {
   if (!isSiblingsRow(row) || rowKind(row) === KIND_SIBLINGS_DEAD || rowOldestTime(row) > horizon) return row;
   const set = versionsOfRow(row);
   const shown = versionsOfRow(held);
   const plain = shown.register?.value === undefined ? undefined : shown.register.event;
-  // Both are in the order of siblings; the register comes last.
+  // Both sets are in sibling order, and the register is visited last.
   let at = 0;
   const living = withoutDead(set, (event, value, name) => {
     if (event.time > horizon) return false;
@@ -529,21 +533,24 @@ export function withoutSettled(rowKey: RowKey, row: Row, held: Row | undefined, 
   return living === set ? row : rowOfVersions(rowKey, living)!;
 }
 
-/** What is alive of the values of a key. */
+/** The live values of a key. */
 export interface LiveSet {
-  /** What the value written last says: `KIND_STRING`, a collection's kind; 0 for nothing. What is of another kind is not shown. */
+  /**
+   * The kind of the most recent value: `KIND_STRING`, a collection kind, or 0 if there is none. Values of
+   * other kinds are hidden.
+   */
   readonly kind: number;
-  /** Of a collection as a whole; 0 never. */
+  /** The expiry of the whole collection; 0 for never. */
   readonly expireAt: number;
-  /** What was written to a collection before is gone with one that has expired; 0 if none has. */
+  /** Values written before this time belong to an expired collection; 0 if none has expired. */
   readonly begunAt: number;
   /** See `Lifetime.offsetMs`. */
   readonly offsetMs: number;
-  /** The event of the value written last. */
+  /** The event of the most recent value. */
   readonly newest: WriteEvent | undefined;
-  /** Those of that kind, in the order of siblings. */
+  /** The values of that kind, in sibling order. */
   readonly siblings: readonly Sibling<Version>[];
-  /** There are living values of another kind. */
+  /** True if live values of another kind exist. */
   readonly hasHidden: boolean;
 }
 
@@ -555,7 +562,7 @@ interface LifetimeNow {
 
 const endless: LifetimeNow = { said: LIFETIME_NONE, isOver: false, begunAt: 0 };
 
-/** The time of a collection by what its head says, and by now: it may be over. */
+/** Evaluates the lifetime in a head row at time `wall`, by which it may have ended. */
 function lifetimeAt(head: readonly Sibling<Version>[], wall: number, flushedUpTo: Stamp): LifetimeNow {
   if (!head.some(({ name }) => name === EXPIRY_NAME)) return endless;
   const said = lifetimeOf(
@@ -569,7 +576,10 @@ function lifetimeAt(head: readonly Sibling<Version>[], wall: number, flushedUpTo
   };
 }
 
-/** Whether a value is alive, by its own time of expiry, that of the whole, and the last flush. @param head where the whole says when it expires */
+/**
+ * Returns a predicate that checks a value against its own expiry, the collection's, and the flush mark.
+ * @param head the head row's siblings, which contain the expiry marker
+ */
 export function isAliveIn(
   head: readonly Sibling<Version>[],
   wall: number,
@@ -594,7 +604,7 @@ function isFlushed(event: WriteEvent, flushedUpTo: Stamp): boolean {
   return event.time <= stampTime(flushedUpTo) && compareStamps(encodeStamp(event), flushedUpTo) <= 0;
 }
 
-/** What a reader sees of a version set: not what is past its time, nor what a flush declared dead. */
+/** Returns what a reader sees of a version set: the values that are neither expired nor flushed. */
 export function liveSet({ siblings, register }: RowVersions, wall: number, flushedUpTo: Stamp): LiveSet {
   const { said, isOver, begunAt } = lifetimeAt(siblings, wall, flushedUpTo);
   const isAlive = isAliveSince(begunAt, wall, flushedUpTo);
@@ -621,7 +631,7 @@ export function liveSet({ siblings, register }: RowVersions, wall: number, flush
   };
 }
 
-/** The plain values of a row that a reader sees, newest first. A collection is one value without bytes. */
+/** Returns a row's visible plain values, newest first. A collection appears as one empty value. */
 export function liveVersions(row: Row | undefined, wall: number, flushedUpTo: Stamp): Sibling<Version>[] {
   const { kind, expireAt, newest, siblings } = liveSet(versionsOfRow(row), wall, flushedUpTo);
   if (newest !== undefined && kind !== KIND_STRING)

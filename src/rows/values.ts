@@ -1,8 +1,9 @@
 /**
- * The values of a collection, for who only looks at them by name or as a whole.
+ * Read-only access to a collection's values, by name or all at once.
  *
- * Mostly a reader sees just what the row holds: no value has expired, none was written twice at once, none lies in a part. Then they are read
- * where they lie. To make a `Collection` of them takes a handful of objects for each.
+ * Usually every value in the row is visible: none has expired, none was written concurrently, and there are
+ * no parts. Values are then read directly from the encoded row, which avoids the several objects per value
+ * that a `Collection` allocates.
  */
 
 import { type ByteString, readU48 } from '../base/bytes.ts';
@@ -12,23 +13,26 @@ import { type Row, rowKind, type Stamp, stampTime } from './row.ts';
 import { namedValuesOf, ORIGIN_BIT, ORIGIN_BYTES, versionsOfRow } from './siblings.ts';
 
 export interface Values extends Pick<Collection, 'kind' | 'isClosed' | 'size' | 'get' | 'pairs'> {
-  /** Where they are read as they lie: the row, and where in it each name begins and ends, and then its value. */
+  /** Set if values are read in place: the row, and the start and end offsets of each name and value. */
   readonly inRow?: { readonly row: Row; readonly places: readonly number[] };
 }
 
-/** @throws CodedError for what no row holds */
+/** @throws CodedError if the row is malformed */
 export function valuesOfRow(row: Row | undefined, wall: number, flushedUpTo: Stamp): Values {
   const places = row === undefined ? undefined : placesIn(row, wall, stampTime(flushedUpTo));
   if (row === undefined || places === undefined) return new Collection(versionsOfRow(row), wall, flushedUpTo);
   return new ValuesInRow(row, places);
 }
 
-/** Of each value so many numbers: where its name begins (behind the letter) and ends, and where its bytes do. */
+/**
+ * Offsets per value: the start (after the kind letter) and end of its name, and the start and end of its
+ * bytes.
+ */
 const placeLength = 4;
-/** So far before a name it is said when its value expires: the time, the length of the name and its letter. */
+/** The distance from a value's expiry field to its name: expiry, name length and kind letter. */
 const expiryBefore = 9;
 
-/** Undefined unless all values of the row are shown. */
+/** Returns the offsets of the row's values, or undefined unless all are visible. */
 function placesIn(row: Row, wall: number, flushedAt: number): number[] | undefined {
   const kind = rowKind(row);
   const reader = isCollectionKind(kind) ? namedValuesOf(row) : undefined;
@@ -67,7 +71,7 @@ function hasCome(expireAt: number, wall: number): boolean {
   return expireAt !== 0 && expireAt <= wall;
 }
 
-/** From the end, where neighbours differ. */
+/** Compares from the end, where adjacent sorted names differ. */
 function isSameAt(bytes: Uint8Array, one: number, other: number, length: number): boolean {
   for (let i = length - 1; i >= 0; i--) if (bytes[one + i] !== bytes[other + i]) return false;
   return true;

@@ -1,10 +1,10 @@
 /**
- * Compression of blocks for the storage engine: Zstandard where Node.js has it (from 22.15 on), else Deflate. The first byte of what is
- * packed tells which.
+ * Block compression for the storage engine: Zstandard where Node.js has it (22.15 and later), otherwise
+ * Deflate. The first byte of a compressed block names the codec.
  *
- * `zstdCompressSync` and `zstdDecompressSync` make a stream for each block, which takes several times as long as to pack or unpack it. So
- * one stream packs all of them and one unpacks them, by what it drives itself. That is not documented: a sample shows whether it is as we
- * know it, and if not, there is the usual way.
+ * `zstdCompressSync` and `zstdDecompressSync` create a stream per block, which costs several times as much as
+ * the work itself. So one stream per direction is reused through its native handle. That interface is
+ * undocumented: a self-test checks it first, and the public functions are the fallback.
  */
 
 import * as zlib from 'node:zlib';
@@ -14,16 +14,19 @@ import type { Compression } from '../../engine/value-file.ts';
 const zstandard = 1;
 const deflate = 2;
 
-// The types say that it is always there.
+// The type declarations claim that it always exists.
 const hasZstandard = typeof (zlib as Partial<typeof zlib>).zstdCompressSync === 'function';
 const zstandardParams = { [zlib.constants.ZSTD_c_compressionLevel]: 1 };
-/** The result is made in pieces of `chunkSize`, and then put together. With room to spare it is one piece, for half the CPU. */
+/**
+ * Output is produced in chunks of `chunkSize` and then concatenated. With spare room it fits one chunk, which
+ * halves the CPU cost.
+ */
 const spareBytes = 512;
 
-/** Memory for a packed block of usual size is used again. */
+/** A reused output buffer for blocks of normal size. */
 const packedMemory = new Uint8Array(32 * 1024);
 
-/** What a stream of `node:zlib` has to work with. */
+/** The internals of a `node:zlib` stream that are used here. */
 interface ZlibStream {
   readonly _handle: {
     onerror: (message: string) => void;
@@ -37,13 +40,15 @@ interface ZlibStream {
       intoLength: number,
     ) => void;
   };
-  /** After a call: bytes left in `into`, and those that were not read. */
+  /** After a call: the bytes still free in `into`, and the input bytes not consumed. */
   readonly _writeState: Uint32Array;
 }
 
 /**
- * Packs or unpacks what is in `from` behind `start` to `into`, from `at` on. There must be room to spare, so that it shows that it is all.
- * @returns the bytes it takes there. @throws after which the stream is of no more use
+ * Compresses or decompresses `from[start..]` into `into` at offset `at`. `room` must exceed the output size,
+ * which proves that the output is complete.
+ * @returns the output size
+ * @throws on failure, after which the stream is unusable
  */
 type Convert = (from: Uint8Array, start: number, into: Uint8Array, at: number, room: number) => number;
 
@@ -61,25 +66,25 @@ function convertWith({ _handle: handle, _writeState: left }: ZlibStream): Conver
   };
 }
 
-/** A stream for all blocks, and a new one after an error. */
+/** A stream that is reused for all blocks, and replaced after an error. */
 class Reused {
   readonly #make: () => ZlibStream;
   readonly #isSound: (convert: Convert) => boolean;
   #isKnown: boolean | undefined;
   #convert: Convert | undefined;
 
-  /** @param isSound tries it with a sample */
+  /** @param selfTest checks the stream on a sample */
   constructor(make: () => unknown, isSound: (convert: Convert) => boolean) {
     this.#make = make as () => ZlibStream;
     this.#isSound = isSound;
   }
 
-  /** False if streams are not as we know them. */
+  /** False if the stream internals fail the self-test. */
   get isKnown(): boolean {
     if (this.#isKnown === undefined) {
       try {
         const convert = convertWith(this.#make());
-        // Twice, for one stream is to do many.
+        // Test twice, because the stream must be reusable.
         this.#isKnown = this.#isSound(convert) && this.#isSound(convert);
       } catch {
         this.#isKnown = false;
@@ -121,7 +126,10 @@ function unpackAsDocumented(packed: Uint8Array, length: number, into: Uint8Array
 
 const sample = Uint8Array.from({ length: 1000 }, (_, i) => (i * i) >>> 7);
 
-/** @param makePacker makes a stream of `node:zlib` that packs Zstandard, `makeUnpacker` one that unpacks it */
+/**
+ * @param makeCompressor creates a Zstandard compression stream of `node:zlib`
+ * @param makeDecompressor creates a decompression stream
+ */
 export function blockCompressionWith(makePacker: () => unknown, makeUnpacker: () => unknown): Compression {
   const packer = new Reused(makePacker, (convert) => {
     const into = new Uint8Array(sample.length + spareBytes);
@@ -136,7 +144,7 @@ export function blockCompressionWith(makePacker: () => unknown, makeUnpacker: ()
   return {
     pack(bytes) {
       if (!hasZstandard || !packer.isKnown) return packAsDocumented(bytes);
-      // What cannot be packed takes 1/256 more, and a few bytes.
+      // Incompressible data grows by 1/256, plus a few bytes.
       const room = bytes.length + (bytes.length >>> 8) + spareBytes;
       const into = room < packedMemory.length ? packedMemory : new Uint8Array(room + 1);
       into[0] = zstandard;

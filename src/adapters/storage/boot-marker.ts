@@ -1,13 +1,13 @@
 /**
- * The machine mark: a small file that tells, after a power loss, that the last commits may be gone.
+ * The boot marker: the file `machine`, which reveals after a power loss that the last commits may be gone.
  *
- * A commit of durability `interval` survives the death of the process, not that of the machine, and no file of the
- * engine shows that such a commit ever was there. So before the first such commit the mark says `at-work` and names the boot
- * of the machine. A process that finds it so under a later boot knows that the machine went down with commits that may
- * not have been synced.
+ * A commit with durability `interval` survives a process crash but not a machine crash, and leaves no trace
+ * in the engine's files if it is lost. So before the first such commit, the marker is set to `at-work` with
+ * the current boot id. A process that finds this state under a different boot knows that the machine went
+ * down with possibly unsynced commits.
  *
- * The boot is named by the id that Linux draws, and elsewhere by its time. A clock that was set since then looks like another
- * boot, which costs a comparison with the other replicas.
+ * The boot id comes from Linux; elsewhere the boot time is used. A clock change then looks like a reboot,
+ * which costs only an unnecessary comparison with the other replicas.
  */
 
 import { closeSync, fsyncSync, openSync, readFileSync, writeSync } from 'node:fs';
@@ -24,10 +24,13 @@ function markPath(directory: string): string {
   return join(directory, 'machine');
 }
 
-/** The time of one boot, computed twice, differs by less than this, and a machine takes longer to come up again; seconds. */
+/**
+ * Tolerance for comparing boot times, in seconds: above the error of computing one, and below the duration of
+ * a reboot.
+ */
 const bootSlackSeconds = 5;
 
-/** When this machine was booted, seconds since 1970. */
+/** Returns the machine's boot time in seconds since 1970. */
 export function bootTime(): string {
   return String(Math.round(Date.now() / 1000 - uptime()));
 }
@@ -47,11 +50,11 @@ function isSameBoot(one: string, other: string): boolean {
 export class MachineMark {
   readonly #directory: string;
   readonly #boot: string;
-  /** The machine went down while commits may not have been durable, in words; undefined if not so. */
+  /** A description of the possible loss, if the machine went down with unsynced commits. */
   readonly loss: string | undefined;
   #text = '';
 
-  /** Reads the mark that the last process left. */
+  /** Reads the marker left by the previous process. */
   constructor(directory: string, boot: string = bootName()) {
     this.#directory = directory;
     this.#boot = boot;
@@ -68,14 +71,16 @@ export class MachineMark {
   }
 
   /**
-   * Says, durably, whether there may be commits that are not synced: before the first one, and when all are.
+   * Durably records whether unsynced commits may exist. Set it before the first one, and clear it once all
+   * are synced.
    * @throws the system's error
    */
   set(isAtWork: boolean): void {
     const text = `${isAtWork ? atWork : clean} ${this.#boot}`;
     const isNeeded = isAtWork || this.#text.startsWith(atWork);
     if (!isNeeded || text === this.#text) return;
-    // In place, since there may be no space, and of one length: a torn write leaves one or the other, or what means nothing.
+    // Overwrite in place, because the disk may be full. With a fixed length, a torn write leaves the old
+    // state, the new one, or garbage.
     closeSync(openSync(markPath(this.#directory), 'a', PRIVATE_FILE));
     const handle = openSync(markPath(this.#directory), 'r+');
     try {

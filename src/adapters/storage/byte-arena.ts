@@ -1,21 +1,18 @@
 /**
- * An arena for rows: many short records, cut from few large slabs.
+ * A log-structured arena for the memory engine's rows: many small records in a few large slabs.
  *
- * A byte array with memory of its own costs about 2 µs of CPU to make and to collect at 1 KiB (an
- * allocation outside the heap, which the collector has to track and free); a piece of a slab costs
- * the copy alone. The price is garbage: a slab stays as long as one row in it does. So each slab counts
- * its live bytes, and one that falls below half is emptied: its survivors are copied into the slab being
- * filled, as a log-structured store cleans its segments (Rosenblum and Ousterhout 1992; for memory,
- * Rumble, Kejriwal and Ousterhout, "Log-structured Memory", FAST 2014).
+ * A 1 KiB byte array with its own buffer costs about 2 µs of CPU to allocate and collect, because the garbage
+ * collector has to track the off-heap memory. A slab record costs only the copy. The price is fragmentation,
+ * since one live row pins its slab. Each slab therefore counts its live bytes, and is compacted into the
+ * current slab when it falls below half (Rosenblum and Ousterhout 1992; for memory, Rumble, Kejriwal and
+ * Ousterhout, "Log-structured Memory", FAST 2014).
  *
- * A record is `row number, key length, value length` (a word of 4 bytes each; the number negative once a view of the
- * value was given away for long), the key, filled up to whole words, and the value. The key lies right before the value so that comparing it brings in the cache line
- * that the reader of the value wants next. Where a row's record is stands in the table
- * (`row-table.ts`); a record that the table does not point to is garbage.
+ * A record is three 4-byte words (row number, key length, value length), the key padded to whole words, and
+ * the value. Comparing the key thus loads the cache line that the value's reader needs next. `row-table.ts`
+ * points to each row's record; any other record is garbage.
  *
- * Bytes of which somebody was given a view are never changed, so it stays true for as long as it is kept, whatever
- * happens to the row. Where nobody was, a new value that needs as much room is written over the old one: most writes
- * to keys that are there then make no garbage.
+ * Lending a long-lived view of a value negates the record's row number, and its bytes then never change.
+ * Other values are overwritten in place if the size matches, so most updates create no garbage.
  */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
@@ -27,19 +24,19 @@ export const slabBytes = 262_144;
 const recordBytesMax = slabBytes / 8;
 const headerWords = 3;
 
-/** One slab: a block of memory, seen as bytes and as words. */
+/** A block of memory, viewed as bytes and as words. */
 interface Slab {
   readonly memory: ArrayBuffer;
   readonly bytes: Uint8Array;
   readonly words: Int32Array;
-  /** Bytes cut off so far. */
+  /** Bytes allocated so far. */
   used: number;
-  /** Bytes of them that still belong to a row. */
+  /** Allocated bytes that belong to live rows. */
   live: number;
   queued: boolean;
 }
 
-/** Bytes a record takes: whole multiples of 8. */
+/** Returns the size of a record, rounded up to a multiple of 8. */
 function roomOf(keyLength: number, valueLength: number): number {
   return (headerWords * 4 + ((keyLength + 3) & ~3) + valueLength + 7) & ~7;
 }
@@ -58,25 +55,25 @@ function slabNew(length: number): Slab {
 
 export class ByteArena {
   readonly #table: RowTable;
-  /** By number; undefined where a slab was given back. */
+  /** Indexed by slab number; undefined for a freed slab. */
   readonly #slabs: (Slab | undefined)[] = [];
   readonly #numbersFree: number[] = [];
   readonly #sparse: number[] = [];
   #current = 0;
   #bytes = 0;
 
-  /** Where rows are is kept in `table`. */
+  /** @param table stores the location of each row */
   constructor(table: RowTable) {
     this.#table = table;
     this.#current = this.#slabAdd(slabBytes);
   }
 
-  /** Bytes of memory taken, garbage included. At most about twice the live bytes and one slab. */
+  /** Allocated memory, including garbage. At most about twice the live bytes, plus one slab. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** Whether the row's key is `key`. */
+  /** Returns true if the row's key equals `key`. */
   isKey(row: number, key: KeyWords): boolean {
     const table = this.#table.words;
     const words = this.#slabs[table[row * ROW_WORDS + ROW_SLAB]!]!.words;
@@ -88,7 +85,7 @@ export class ByteArena {
     return true;
   }
 
-  /** A view of the row's value; a brief one is not looked at any more when the row is written again. */
+  /** Returns a view of the row's value. With `isBrief`, it is valid only until the row's next write. */
   value(row: number, isBrief = false): Uint8Array {
     const table = this.#table.words;
     const slab = this.#slabs[table[row * ROW_WORDS + ROW_SLAB]!]!;
@@ -112,7 +109,7 @@ export class ByteArena {
     return byteString(slab.bytes, first, first + slab.words[at + 1]!);
   }
 
-  /** Copies a key and its value and notes their place under `row`, which must have none (new, or released). */
+  /** Stores a record for `row`, which must be new or released. */
   place(row: number, key: KeyWords, value: Uint8Array): void {
     const room = roomOf(key.length, value.length);
     const { slab, at } = this.#room(row, room);
@@ -125,7 +122,10 @@ export class ByteArena {
     slab.bytes.set(value, (first + key.count) * 4);
   }
 
-  /** Writes a value over the one that the row has, if there is room and nobody has a view of it. */
+  /**
+   * Overwrites the row's value in place. Returns false if the record size would change or a view has been
+   * lent.
+   */
   replace(row: number, value: Uint8Array): boolean {
     const table = this.#table.words;
     const { words, bytes } = this.#slabs[table[row * ROW_WORDS + ROW_SLAB]!]!;
@@ -137,7 +137,7 @@ export class ByteArena {
     return true;
   }
 
-  /** Counts the row's record as garbage. A view of it stays readable for whoever still looks at it. */
+  /** Marks the row's record as garbage. Existing views stay valid. */
   release(row: number): void {
     const table = this.#table.words;
     const number = table[row * ROW_WORDS + ROW_SLAB]!;
@@ -148,7 +148,9 @@ export class ByteArena {
     if (number !== this.#current) this.#noteIfSparse(number, slab);
   }
 
-  /** Empties the slabs that fell below half. Call it after a batch; it copies half a slab each. */
+  /**
+   * Compacts the slabs that are less than half live, copying up to half a slab for each. Call after a batch.
+   */
   tidy(): void {
     while (this.#sparse.length > 0) {
       const number = this.#sparse.pop()!;
@@ -177,7 +179,7 @@ export class ByteArena {
     this.#current = this.#slabAdd(slabBytes);
   }
 
-  /** Cuts `room` bytes off for `row` and notes their place. */
+  /** Allocates `size` bytes for `row`, and records the location in the table. */
   #room(row: number, room: number): { slab: Slab; at: number } {
     let number = this.#current;
     let slab = this.#slabs[number]!;
@@ -212,7 +214,7 @@ export class ByteArena {
     this.#bytes -= slab.memory.byteLength;
   }
 
-  /** Notes a slab, no longer being filled, that is mostly garbage. */
+  /** Queues a full slab for compaction if it is mostly garbage. */
   #noteIfSparse(number: number, slab: Slab): void {
     if (slab.queued || slab.live * 2 >= slab.memory.byteLength) return;
     slab.queued = true;

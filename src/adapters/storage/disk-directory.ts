@@ -1,10 +1,10 @@
 /**
- * The disk port on a directory of the file system.
+ * The disk port on a file system directory.
  *
- * A write that ends in the memory of the system takes 3 µs when it is made from the event loop, and costs ten times the CPU
- * when a thread of the pool makes it; there it also waits behind every sync. So writes are made at once, and only syncs go
- * to the pool. But a system with too much unwritten data holds back whoever writes: after a write that took long, writes go
- * to the pool too for a while, where they hold up nobody else.
+ * A write to the page cache takes 3 µs on the event loop. In the thread pool it costs ten times the CPU and
+ * queues behind fsyncs. Writes are therefore synchronous, and only fsyncs use the pool. But the kernel
+ * throttles writers when there are too many dirty pages, so after a slow write, writes also go to the pool
+ * for a while, where they block nothing else.
  */
 
 import {
@@ -28,12 +28,12 @@ import { CodedError } from '../../base/errors.ts';
 import type { Disk, DiskDone, DiskFile } from '../../ports/disk.ts';
 import { PRIVATE_FILE } from './private-files.ts';
 
-/** A write that takes longer was held back by the system; one to memory takes a few microseconds. */
+/** A write slower than this was throttled by the kernel; a normal one takes a few microseconds. */
 const slowMsDefault = 20;
-/** How long writes then go to the pool. */
+/** How long writes go to the thread pool after a slow one. */
 const calmMs = 1000;
 
-/** What systems say of directories that cannot be synced: Windows, some network drives. */
+/** Error codes of systems that cannot fsync a directory: Windows and some network drives. */
 const notSynced: readonly (string | undefined)[] = ['EPERM', 'EISDIR', 'EINVAL', 'ENOTSUP'];
 
 export class DirectoryDisk implements Disk {
@@ -41,8 +41,8 @@ export class DirectoryDisk implements Disk {
   readonly #slowMs: number;
 
   /**
-   * @param directory must be there, and belong to this process alone
-   * @param slowMs after a write that took longer, writes go to the pool for a second
+   * @param directory must exist and be used only by this process
+   * @param slowMs after a write slower than this, writes go to the thread pool for a second
    */
   constructor(directory: string, slowMs: number = slowMsDefault) {
     this.#directory = directory;
@@ -104,10 +104,13 @@ class DirectoryFile implements DiskFile {
   readonly #descriptor: number;
   readonly #slowMs: number;
   #size: number;
-  /** Operations the pool has not finished: the descriptor must live as long, or it could be another file's by then. */
+  /**
+   * Operations pending in the thread pool. The descriptor must stay open until they end, or its number could
+   * be reused.
+   */
   #underWay = 0;
   #closed = false;
-  /** Until this time writes go to the pool. */
+  /** Writes go to the thread pool until this time. */
   #slowUntil = 0;
 
   constructor(path: string, descriptor: number, slowMs: number) {
@@ -206,7 +209,7 @@ class DirectoryFile implements DiskFile {
   }
 }
 
-/** What an error of the system means, for who uses the disk. */
+/** Maps a system error to an error of the disk port. */
 function diskError(what: string, path: string, error: unknown): CodedError {
   const { code, message } = error as NodeJS.ErrnoException;
   if (code === 'ENOSPC' || code === 'EDQUOT') {

@@ -1,8 +1,8 @@
 /**
- * The disk engine of a node: the storage engine (`src/engine/`) in the folder `store` of a data directory.
+ * A node's disk engine: the LSM tree (`src/engine/`) in the `store` subdirectory of the data directory.
  *
- * It adds what only the machine knows: the time between syncs, and that a power loss may have taken the last commits
- * of durability `interval`, of which the files tell nothing (`boot-marker.ts`).
+ * It adds the machine-dependent parts: the fsync timer, and detecting that a power loss may have dropped
+ * commits of durability `interval`, which the engine's files cannot show (`boot-marker.ts`).
  */
 
 import { join } from 'node:path';
@@ -21,20 +21,20 @@ import { ThreadWorker } from './thread-worker.ts';
 export interface DiskStorageOptions {
   readonly random: Random;
   readonly log: Log;
-  /** Of most of what will be written. */
+  /** The durability of most writes. */
   readonly durability: Durability;
-  /** Commits that were not synced at once are durable within this time, milliseconds (default 1000). */
+  /** Unsynced commits are fsynced within this many milliseconds (default 1000). */
   readonly syncIntervalMs?: number;
-  /** Length of a commit log, of which there may be five in memory (default 32 MiB). */
+  /** The size of a WAL file (default 32 MiB). Up to five may be in memory. */
   readonly logBytes?: number;
-  /** Memory for blocks that were read lately, and for rows (default 64 MiB each). */
+  /** The sizes of the block cache and the row cache (default 64 MiB each). */
   readonly blockCacheBytes?: number;
   readonly rowCacheBytes?: number;
-  /** The engine failed for good, and says why. */
+  /** Called with the reason when the engine fails permanently. */
   readonly onFail?: (failure: string) => void;
 }
 
-/** Where the engine has its files. */
+/** Returns the directory of the engine's files. */
 export function storeDirectory(dataDir: string): string {
   return join(dataDir, 'store');
 }
@@ -43,12 +43,12 @@ export class DiskStorage extends EngineStorage {
   readonly #dataDir: string;
   readonly #mark: MachineMark;
   readonly #ticks: NodeJS.Timeout;
-  /** What is missing and the engine does not know of. */
+  /** A loss recorded in the loss marker, which the engine itself cannot detect. */
   #noted: Loss | undefined;
 
   /**
-   * Opens the storage of a data directory, or makes it.
-   * @throws CodedError `corrupt` (it cannot be used), `storage-failed`, `storage-full`, `unsupported`
+   * Opens or creates the storage of a data directory.
+   * @throws CodedError `corrupt` (unusable), `storage-failed`, `storage-full`, `unsupported`
    */
   constructor(dataDir: string, options: DiskStorageOptions) {
     const directory = storeDirectory(dataDir);
@@ -63,7 +63,7 @@ export class DiskStorage extends EngineStorage {
     this.#dataDir = dataDir;
     this.#mark = new MachineMark(dataDir);
     const { loss } = this.#mark;
-    // The mark is written over next.
+    // Persist the loss first, because the boot marker is about to be overwritten.
     if (loss !== undefined && readLoss(dataDir) === undefined)
       writeLoss(dataDir, { isCertain: false, words: loss });
     this.#noted = readLoss(dataDir);
@@ -76,7 +76,7 @@ export class DiskStorage extends EngineStorage {
     return super.loss ?? this.#noted?.words;
   }
 
-  /** Something is gone that had been promised to stay. */
+  /** True if data that was acknowledged as durable is definitely lost. */
   get isLossCertain(): boolean {
     return super.loss !== undefined || this.#noted?.isCertain === true;
   }
@@ -93,7 +93,7 @@ export class DiskStorage extends EngineStorage {
       try {
         if (error === undefined) this.#mark.set(false);
       } catch {
-        // Then the next start may compare rows with the other replicas in vain.
+        // At worst, the next start compares its rows with the other replicas unnecessarily.
       }
       done(error);
     });

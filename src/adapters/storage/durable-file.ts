@@ -1,10 +1,9 @@
 /**
- * Files and names that survive a power loss.
+ * Crash-safe file replacement and directory fsync.
  *
- * What a program writes is in the memory of the system first, and reaches the disk later, in any order: a file that was
- * written and renamed, and not synced in between, can be there after a power loss and hold nothing. So bytes are synced
- * before they get their name, and a name is synced in its folder, as is the name of that folder in the one above.
- * Every file that a start reads is written by `writeDurably`.
+ * Writes reach the disk from the page cache later and in any order, so a file that was renamed without an
+ * fsync can be empty after a power loss. The contents are therefore fsynced before the rename, and the
+ * directory after it. Every file that a node reads at startup is written with `writeDurably`.
  */
 
 import {
@@ -21,13 +20,13 @@ import { dirname } from 'node:path';
 import { PRIVATE_FILE } from './private-files.ts';
 
 /**
- * Writes a file whole or not at all; what it replaces stays until it is durable.
- * @param mode who may read it; also if the file was there with another one
+ * Atomically and durably creates or replaces a file.
+ * @param mode its permissions, which also replace those of an existing file
  * @throws the system's error
  */
 export function writeDurably(path: string, text: string, mode: number = PRIVATE_FILE): void {
   const fresh = `${path}.new`;
-  // One that was left behind would keep its mode.
+  // A leftover temporary file would keep its old mode.
   rmSync(fresh, { force: true });
   const descriptor = openSync(fresh, 'wx', mode);
   try {
@@ -41,8 +40,8 @@ export function writeDurably(path: string, text: string, mode: number = PRIVATE_
 }
 
 /**
- * Makes the names in a folder durable, and the way to it: its own name, and those of the folders above it, as far as they
- * are on the same file system. Whoever made them may have ended before they were.
+ * Fsyncs a directory and its ancestors on the same file system. The process that created them may have exited
+ * before they were durable.
  * @throws the system's error
  */
 export function syncPath(folder: string): void {
@@ -55,7 +54,10 @@ export function syncPath(folder: string): void {
   }
 }
 
-/** What systems say of folders that cannot be synced: Windows, some network drives, folders this user may not read. */
+/**
+ * Error codes for directories that cannot be fsynced: on Windows, on some network drives, or without read
+ * permission.
+ */
 const cannot: readonly (string | undefined)[] = ['EACCES', 'EPERM', 'EISDIR', 'EINVAL', 'ENOTSUP', 'EROFS'];
 
 function syncFolder(path: string): void {

@@ -1,11 +1,11 @@
-/** What the storage engine and its worker are given of the machine: the same on either thread. */
+/** The platform dependencies of the storage engine and its worker; identical on both threads. */
 
 import type { LocalWorkerOptions } from '../../engine/worker.ts';
 import { blockCompression } from './block-compression.ts';
 import { isKey } from './counted-rows.ts';
 import { DirectoryDisk } from './disk-directory.ts';
 
-/** @param directory of the engine's files */
+/** @param directory the directory of the engine's files */
 export function engineParts(directory: string): LocalWorkerOptions {
   return {
     disk: new DirectoryDisk(directory),

@@ -1,4 +1,7 @@
-/** What the worker thread of the storage engine runs (`thread-worker.ts` starts it): tasks come as messages, and reports go as such. */
+/**
+ * The entry point of the storage engine's worker thread, started by `thread-worker.ts`. Receives tasks and
+ * posts reports.
+ */
 
 import { parentPort, workerData } from 'node:worker_threads';
 import { crc32 } from 'node:zlib';
@@ -9,6 +12,6 @@ import { engineParts } from './engine-dependencies.ts';
 
 accelerateCrc32(crc32);
 const port = parentPort!;
-// Nobody else needs this thread: the clock alone ends a turn, for a report.
+// The thread is dedicated, so only the time slice ends an iteration, to send a progress report.
 const worker = new LocalWorker({ ...engineParts(workerData as string), turnCost: Number.POSITIVE_INFINITY });
 port.on('message', (task: Task) => worker.run(task, (report) => port.postMessage(report)));

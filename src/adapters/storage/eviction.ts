@@ -1,13 +1,12 @@
 /**
- * Which row to drop when memory is full: LRU and LFU, approximated as Redis does it.
+ * Eviction for the memory engine: approximate LRU and LFU, as in Redis.
  *
- * True LRU would need a list touched at every read. Instead a few rows are drawn at random, and the
- * best candidates of this and of earlier draws wait in a small pool; the best of the pool goes. With
- * samples of 5 and a pool of 16 this is close to true LRU (Redis, `evict.c`, since 3.0).
+ * Exact LRU would update a list on every read. Instead, a few rows are sampled at random, the best candidates
+ * are kept in a small pool across samples, and the best of the pool is evicted. With 5 samples and a pool of
+ * 16, this is close to exact LRU (Redis, `evict.c`, since 3.0).
  *
- * LFU keeps one byte a row: a counter that grows ever more slowly (a hit raises it with probability
- * 1 / (counter × 10 + 1), so that 255 means about a million hits) and falls by one for each minute
- * that passes. A new row starts at 5, so that it gets a chance before it is compared.
+ * LFU keeps a one-byte logarithmic counter per row. A hit increments it with probability 1 / ((counter - 5) ×
+ * 10 + 1), and it decays by one per minute. A new row starts at 5, so that it is not evicted at once.
  */
 
 import type { Random } from '../../ports/random.ts';
@@ -16,8 +15,8 @@ import { ROW_PLACE, ROW_USED, ROW_WORDS, type RowTable } from './row-table.ts';
 export type EvictionPolicy = 'none' | 'lru' | 'lfu';
 
 /**
- * The unit a row's last use is kept in, milliseconds. Ticks are 32-bit integers and wrap after 2.7 years,
- * longer than a row lies in a cache.
+ * The resolution of access times, in milliseconds. Ticks are 32-bit and wrap after 2.7 years, longer than a
+ * row stays in a cache.
  */
 export const tickMs = 20;
 const minuteTicks = 60_000 / tickMs;
@@ -29,15 +28,15 @@ const logFactor = 10;
 const u32 = 0x1_0000_0000;
 
 /**
- * How rows were used, and which of them may go, with the pool of candidates. Adding, removing and drawing
- * are O(1). Rows are numbers; what is known of them stands in the table. `now` is in ticks.
+ * Tracks row accesses and picks rows to evict. Adding, removing and sampling are O(1). Rows are numbers in
+ * the `RowTable`, and `now` is in ticks.
  */
 export class Evictor {
   readonly #table: RowTable;
   readonly #policy: EvictionPolicy;
   readonly #random: Random;
   readonly #rows: number[] = [];
-  /** Candidates, the best last; `#scores` beside it. */
+  /** Eviction candidates, best last; `#scores` is parallel to it. */
   readonly #pool: number[] = [];
   readonly #scores: number[] = [];
 
@@ -47,7 +46,7 @@ export class Evictor {
     this.#random = random;
   }
 
-  /** Sets what is known of a new row; `mayGo` whether it may be evicted. */
+  /** Starts tracking a new row. */
   add(row: number, now: number, mayGo: boolean): void {
     const words = this.#table.words;
     words[row * ROW_WORDS + ROW_USED] = now;
@@ -56,7 +55,7 @@ export class Evictor {
     if (this.#policy === 'lfu') this.#table.counters[row] = counterInitial;
   }
 
-  /** Forgets a row: the last one moves into its place. */
+  /** Stops tracking a row. The last row of the list takes its position. */
   remove(row: number): void {
     const words = this.#table.words;
     const place = words[row * ROW_WORDS + ROW_PLACE]!;
@@ -66,25 +65,25 @@ export class Evictor {
       this.#rows[place] = last;
       words[last * ROW_WORDS + ROW_PLACE] = place;
     }
-    // Its number may soon be another row's.
+    // Remove it from the pool too, because its number will be reused.
     const candidate = this.#pool.indexOf(row);
     if (candidate === -1) return;
     this.#pool.splice(candidate, 1);
     this.#scores.splice(candidate, 1);
   }
 
-  /** Counts one use. Under LFU: decay first, then the logarithmic rise. */
+  /** Records an access. Under LFU, applies the decay and then the probabilistic increment. */
   use(row: number, now: number): void {
     if (this.#policy === 'lfu') this.#raise(row, now);
     this.#table.words[row * ROW_WORDS + ROW_USED] = now;
   }
 
-  /** Ticks since the last use. */
+  /** Returns the ticks since the last access. */
   idle(row: number, now: number): number {
     return (now - this.#table.words[row * ROW_WORDS + ROW_USED]!) >>> 0;
   }
 
-  /** The counter of a row that is not used now: one less for each minute that began since its last use. */
+  /** Returns the LFU counter, decayed by one for each minute boundary since the last access. */
   counterDecayed(row: number, now: number): number {
     const usedAt = this.#table.words[row * ROW_WORDS + ROW_USED]! >>> 0;
     const minutes = Math.floor(((usedAt % minuteTicks) + this.idle(row, now)) / minuteTicks);
@@ -98,12 +97,12 @@ export class Evictor {
     this.#table.counters[row] = rises ? counter + 1 : counter;
   }
 
-  /** How good a candidate a row is: greater goes first. */
+  /** Returns the row's eviction score; the highest is evicted first. */
   #score(row: number, now: number): number {
     return this.#policy === 'lfu' ? counterMax - this.counterDecayed(row, now) : this.idle(row, now);
   }
 
-  /** The row to drop now, or 0 when there is none. */
+  /** Returns the row to evict, or 0 if there is none. */
   choose(now: number): number {
     const rows = this.#rows;
     if (rows.length === 0) return 0;
@@ -115,7 +114,7 @@ export class Evictor {
       while (this.#pool.length > 0) {
         const row = this.#pool.pop()!;
         const score = this.#scores.pop()!;
-        // Used since it was drawn: not a candidate any more.
+        // Skip a candidate that was accessed after it was sampled.
         if (this.#score(row, now) >= score) return row;
       }
     }

@@ -1,6 +1,7 @@
 /**
- * The loss note: the file `loss` in a data directory. It says what the storage does not hold any more, until the node
- * has taken note of it. It is for what the engine cannot know by itself: that it is a new one, in the place of another.
+ * The loss marker: the file `loss` in the data directory, which describes lost data until the node has
+ * recorded the loss. It covers what the engine cannot detect itself, such as being the replacement of a
+ * damaged store.
  */
 
 import { readFileSync, rmSync } from 'node:fs';
@@ -8,13 +9,19 @@ import { join } from 'node:path';
 import { writeDurably } from './durable-file.ts';
 
 export interface Loss {
-  /** Gone, though it had been promised to stay; else it may be gone, as durability `interval` allows after a power loss. */
+  /**
+   * True if durable data is definitely lost. Otherwise it may be lost, as durability `interval` allows after
+   * a power loss.
+   */
   readonly isCertain: boolean;
   readonly words: string;
 }
 
 const possibly = 'possibly: ';
-/** So earlier releases noted tables that they had mended, and gone on without: nothing to stop for. */
+/**
+ * Earlier releases used this prefix after repairing tables and continuing. Such a loss does not block
+ * startup.
+ */
 const mended = 'mended: ';
 
 function lossPath(directory: string): string {
@@ -33,12 +40,15 @@ export function readLoss(directory: string): Loss | undefined {
   return { isCertain: beginning === undefined, words: text.slice(beginning?.length ?? 0) };
 }
 
-/** Writes a loss down, durably. */
+/** Durably writes the marker. */
 export function writeLoss(directory: string, { isCertain, words }: Loss): void {
   writeDurably(lossPath(directory), `${isCertain ? '' : possibly}${words}\n`);
 }
 
-/** Forgets a loss, once the node knows of it. One that comes back costs a comparison with the other replicas. */
+/**
+ * Deletes the marker once the node has recorded the loss. If it reappears after a crash, that costs only a
+ * comparison with the other replicas.
+ */
 export function clearLoss(directory: string): void {
   rmSync(lossPath(directory), { force: true });
 }

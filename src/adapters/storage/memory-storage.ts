@@ -1,17 +1,14 @@
 /**
- * The memory engine: a store, or with a bound and an eviction policy, a cache.
+ * The memory engine: an in-memory store or, with a limit and an eviction policy, a cache.
  *
- * Rows lie in slabs (`byte-arena.ts`), each under a number; an index (`src/base/row-index.ts`) leads from the hash of a key to
- * the number, and a table (`row-table.ts`) from the number to the place. A `get` at random among many rows waits for
- * memory more than it computes, and this way it waits for three cache lines, one after the other: index, table, row.
- * Nothing of it is an object of the heap.
+ * Rows are stored in slabs (`byte-arena.ts`). A hash index (`src/base/row-index.ts`) maps a key to a row
+ * number, and a table (`row-table.ts`) maps that to the record. A random `get` is bound by memory latency,
+ * and touches three cache lines: index, table and record. None of these structures has a heap object per row.
  *
- * The names of the keys are also kept by slot. They are only sorted when somebody asks for a range: the slot then keeps
- * the sorted list (new names are merged in at the next range, deleted ones are skipped), so writes never pay for it.
+ * For range reads, keys are also listed per slot. A slot is sorted on its first range read and keeps the
+ * result; later ones merge in new keys and skip deleted ones, so writes never pay for ordering.
  *
- * Eviction is Redis's sampling (`eviction.ts`).
- *
- * `done` is called before `write` returns: there is nothing to wait for.
+ * Eviction uses Redis's sampling (`eviction.ts`). `done` is always called before `write` returns.
  */
 
 import { assert } from '../../base/assert.ts';
@@ -37,42 +34,41 @@ import { RowTable } from './row-table.ts';
 export interface MemoryStorageOptions {
   readonly clock: Clock;
   readonly random: Random;
-  /** Bound on keys, values and their overhead, in bytes; 0 (the default) for none. */
+  /** The limit on keys, values and their overhead, in bytes; 0 (the default) for none. */
   readonly memoryBytesMax?: number;
-  /** What to do at the bound: `none` (the default) refuses writes; `lru` and `lfu` drop rows. */
+  /** What happens at the limit: `none` (the default) rejects writes; `lru` and `lfu` evict rows. */
   readonly evictionPolicy?: EvictionPolicy;
 }
 
 /**
- * Bytes of memory a row takes beside its key and its value: the header of its record, its places in the
- * index and the table (both just doubled), and its name in the list of its slot. Measured with
- * process.memoryUsage over 10^6 rows spread over all slots (docs/internals/storage.md).
+ * Memory overhead per row: the record header, the index and table entries (just after both have doubled), and
+ * the key in its slot's list. Measured with `process.memoryUsage` on 10^6 rows spread over all slots.
  */
 export const rowOverheadBytes = 140;
 
-/** Keys from here on are meta keys: never evicted. */
+/** The first byte of metadata keys, which are never evicted. */
 const metaCode = 0xff;
 
-/** Whether a key is there. */
+/** Returns true if the key exists. */
 type Known = (key: ByteString) => boolean;
 
-/** The names of the keys of one slot (or, for short and meta keys, of one two-char prefix). */
+/** The keys with one two-byte prefix, which for row keys is the slot. */
 class KeyGroup {
-  /** Names in order; some may be gone. */
+  /** Sorted keys; may include deleted ones. */
   #sorted: ByteString[] = [];
-  /** Names that came since, in the order they came; some may be gone, or here twice. */
+  /** Keys added since the last sort; may include deleted ones and duplicates. */
   #added: ByteString[] = [];
-  /** Keys that are there. */
+  /** The number of live keys. */
   size = 0;
 
   keyAdded(key: ByteString, known: Known): void {
     this.size++;
     this.#added.push(key);
-    // Keys come and go and nobody asks for a range: forget those that are gone rather than grow.
+    // Bound the lists when keys churn and no range read prunes them.
     if (this.#sorted.length + this.#added.length > this.size * 2 + 64) this.keys(known);
   }
 
-  /** The names in order. */
+  /** Returns the keys in order. */
   keys(known: Known): readonly ByteString[] {
     if (this.#added.length > 0) {
       this.#sorted = merged(this.#sorted, this.#added.sort(compareText));
@@ -87,7 +83,7 @@ function compareText(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }
 
-/** Two ordered lists as one, each key once. */
+/** Merges two sorted lists, removing duplicates. */
 function merged(a: readonly ByteString[], b: readonly ByteString[]): ByteString[] {
   const out: ByteString[] = [];
   let i = 0;
@@ -111,7 +107,7 @@ function lowerBound(keys: readonly ByteString[], from: ByteString): number {
   return low;
 }
 
-/** The number of a key's group: its first two chars; a missing char counts as 0, which keeps the order. */
+/** Returns the key's two-byte prefix. A missing byte counts as 0, which preserves the order. */
 function groupOf(key: ByteString): number {
   return (key.charCodeAt(0) << 8) | key.charCodeAt(1);
 }
@@ -135,11 +131,11 @@ export class MemoryStorage implements Storage, StorageUsage {
   readonly #arena: ByteArena;
   readonly #evictor: Evictor;
   readonly #known: Known = (key) => this.#find(key) !== 0;
-  /** Time that ticks are counted from. */
+  /** The time of tick 0. */
   readonly #origin: number;
   readonly #groups: (KeyGroup | undefined)[] = new Array(65_536).fill(undefined);
   #bytes = 0;
-  /** Bytes of them that can never be evicted. */
+  /** The part of `#bytes` that cannot be evicted. */
   #metaBytes = 0;
   #evictions = 0;
   #commits = 0;
@@ -249,19 +245,19 @@ export class MemoryStorage implements Storage, StorageUsage {
     return row === 0 ? undefined : Math.floor((this.#evictor.idle(row, this.#now()) * tickMs) / 1000);
   }
 
-  /** Only counted under the policy `lfu`; undefined under the others. */
+  /** Returns undefined unless the policy is `lfu`. */
   frequency(key: ByteString): number | undefined {
     if (this.#policy !== 'lfu') return undefined;
     const row = this.#find(key);
     return row === 0 ? undefined : this.#evictor.counterDecayed(row, this.#now());
   }
 
-  /** Memory taken for keys and values, with the garbage that cleaning has not got to. For figures and tests. */
+  /** The arena's size, including garbage not compacted yet. For statistics and tests. */
   get arenaBytes(): number {
     return this.#arena.bytes;
   }
 
-  /** The row of a key, or 0. The key is in hand after it. */
+  /** Returns the key's row number, or 0. Leaves the key and its hash in `#key`. */
   #find(key: ByteString): number {
     const wanted = this.#key;
     wanted.read(key);
@@ -297,7 +293,7 @@ export class MemoryStorage implements Storage, StorageUsage {
     this.#bytes += change;
     if (meta) this.#metaBytes += change;
     if (!isNew) return;
-    // Last, since it may look up other keys.
+    // Do this last, because it may look up other keys and overwrite `#key`.
     const group = this.#groups[at] ?? new KeyGroup();
     this.#groups[at] = group;
     group.keyAdded(key, this.#known);
@@ -330,7 +326,7 @@ export class MemoryStorage implements Storage, StorageUsage {
     }
   }
 
-  /** Why a batch cannot be taken: it would pass the bound and nothing may be dropped for it. */
+  /** Returns an error if the batch would exceed the limit and eviction cannot make room. */
   #refusal(batch: readonly StorageWrite[]): CodedError | undefined {
     let puts = 0;
     for (const { key, value } of batch) if (value !== undefined) puts += costOf(key, value.length);
@@ -346,7 +342,7 @@ export class MemoryStorage implements Storage, StorageUsage {
     );
   }
 
-  /** By how much a batch raises the floor that `#refusal` counts from. Rare, so exact and unhurried. */
+  /** Returns exactly how much the batch increases the non-evictable bytes. A slow path. */
   #growth(batch: readonly StorageWrite[]): number {
     const finalCosts = new Map<ByteString, number>();
     for (const { key, value } of batch) {

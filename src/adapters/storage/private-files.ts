@@ -10,7 +10,7 @@ import { join } from 'node:path';
 
 export const PRIVATE_FILE = 0o600;
 const privateDirectory = 0o700;
-/** Marks a directory for all accounts, such as that of temporary files. */
+/** The sticky bit marks a directory shared by all accounts, such as that of temporary files. */
 const sticky = 0o1000;
 
 /** Creates a directory and its missing parents. @throws the system's error */

@@ -1,32 +1,34 @@
 /**
- * What the memory engine knows of each row beside its bytes: four numbers, side by side in one typed
- * array, found by the row's number.
+ * The memory engine's per-row metadata: four words per row in one typed array, indexed by row number.
  *
- * An object a row would be one more object for the garbage collector to reach, to mark and to move. An entry here is 16
- * bytes, never across two cache lines, and no work for the collector at all. Entries of rows that are gone are used
- * again.
+ * An object per row would add marking and copying work for the garbage collector. An entry here is 16 bytes,
+ * never spans two cache lines, and is invisible to the collector. Entries of deleted rows are reused through
+ * a free list.
  */
 
-/** Words a row takes in `words`. */
+/** Words per row. */
 export const ROW_WORDS = 4;
-/** The slab the row lies in (or, for an entry that is free, the next free entry). */
+/** The row's slab number; in a free entry, the next free entry. */
 export const ROW_SLAB = 0;
-/** Where in the slab, in words of 4 bytes. */
+/** The offset in the slab, in 4-byte words. */
 export const ROW_AT = 1;
-/** Time of the last use, in ticks (`eviction.ts`). */
+/** The last access time, in ticks (`eviction.ts`). */
 export const ROW_USED = 2;
-/** Place in the dense list of rows that may be evicted, or -1: not there. */
+/** The index in the list of evictable rows, or -1. */
 export const ROW_PLACE = 3;
 
 const rowsInitial = 64;
 
 export class RowTable {
-  /** `words[row * ROW_WORDS + ROW_…]`. A new array when the table grows: never keep it over an `add`. */
+  /**
+   * Indexed as `words[row * ROW_WORDS + ROW_…]`. Replaced when the table grows, so do not retain it across
+   * `add`.
+   */
   words: Int32Array = new Int32Array(rowsInitial * ROW_WORDS);
-  /** Logarithmic count of uses, by row; only kept (and only that long) when asked for. */
+  /** The LFU counter of each row; empty unless requested. */
   counters: Uint8Array;
   readonly #counted: boolean;
-  /** First row number never given out; 0 is none's. */
+  /** The next unused row number. 0 means no row. */
   #next = 1;
   #free = 0;
 
@@ -35,7 +37,7 @@ export class RowTable {
     this.counters = new Uint8Array(counted ? rowsInitial : 0);
   }
 
-  /** The number of a new row, 1 or more; its numbers are yet to be set. */
+  /** Allocates a row number (1 or more). Its fields are uninitialized. */
   add(): number {
     const row = this.#free;
     if (row !== 0) {
@@ -46,11 +48,11 @@ export class RowTable {
     return this.#next++;
   }
 
-  /** Gives the number of a row back. */
+  /** Frees a row number. */
   remove(row: number): void {
     this.words[row * ROW_WORDS + ROW_SLAB] = this.#free;
     this.#free = row;
-    // Nowhere: the arena's cleaning takes it for gone.
+    // Invalidate the offset, so that arena compaction treats the record as garbage.
     this.words[row * ROW_WORDS + ROW_AT] = -1;
   }
 

@@ -1,8 +1,8 @@
 /**
- * The worker of the storage engine (`src/engine/worker-port.ts`) on a thread of its own.
+ * Runs the storage engine's background worker (`src/engine/worker-port.ts`) on its own thread.
  *
- * To start a thread costs more than all the jobs of a small store, which has one at each start. So they are done on the main thread
- * until the store has grown. So they are too if the thread cannot be started, or dies: that is slower, and nothing is lost.
+ * Starting a thread costs more than all the jobs of a small store, so jobs run on the main thread until the
+ * store has grown. They also do if the thread cannot start or dies, which is slower but loses nothing.
  */
 
 import { availableParallelism } from 'node:os';
@@ -14,42 +14,43 @@ import type { Log } from '../../ports/log.ts';
 import { engineParts } from './engine-dependencies.ts';
 
 export interface ThreadWorkerOptions {
-  /** Of the engine's files. */
+  /** The directory of the engine's files. */
   readonly directory: string;
   readonly log: Log;
-  /** The thread is started for the first job of a store that takes so many bytes (default 2 MiB; with one core never). */
+  /** The store size at which the thread is started (default 2 MiB; never on a single core). */
   readonly storeBytesMin?: number;
-  /** Starts the thread; `startThread` if left out. */
+  /** Starts the thread. Defaults to `startThread`. */
   readonly start?: (directory: string) => Worker;
 }
 
-/** On one core a thread only adds to the work. */
+/** On a single core, a thread only adds overhead. */
 const storeBytesDefault = availableParallelism() > 1 ? 2 * 1024 * 1024 : Number.POSITIVE_INFINITY;
 
-/** @throws if this process may have no threads */
+/** @throws if the process is not allowed to create threads */
 export function startThread(directory: string): Worker {
-  // Sources in a checkout, JavaScript in the package.
+  // The extension is `.ts` in a checkout and `.js` in the package.
   const script = new URL(`./engine-thread${extname(import.meta.url)}`, import.meta.url);
   return new Worker(script, {
     workerData: directory,
-    // What an application has Node.js load first, or take for its program, is not meant for this thread.
+    // Do not inherit the embedding application's preloads or entry point options.
     execArgv: [],
     env: {},
-    // It prints nothing. To pass its output on, Node.js would make that of the process non-blocking, under whoever writes there.
+    // The thread prints nothing. Forwarding its output would make the process's stdout non-blocking for all
+    // other writers.
     stdout: true,
     stderr: true,
-    // Three times `--max-semi-space-size` of nodes (docs/internals/runtime.md).
+    // Three times a node's `--max-semi-space-size` (docs/internals/runtime.md).
     resourceLimits: { maxYoungGenerationSizeMb: 24 },
   });
 }
 
 export class ThreadWorker implements JobWorker {
   readonly #options: ThreadWorkerOptions;
-  /** While there is no thread. */
+  /** Runs jobs while there is no thread. */
   #local: LocalWorker | undefined;
   #thread: Worker | undefined;
   #hasFailed = false;
-  /** Who hears of the task that the thread has. */
+  /** Receives the reports of the thread's current task. */
   #tell: ((report: Report) => void) | undefined;
 
   constructor(options: ThreadWorkerOptions) {
@@ -65,7 +66,7 @@ export class ThreadWorker implements JobWorker {
       return;
     }
     this.#tell = tell;
-    // Writes may wait for the task, so the process must not end before it.
+    // Writes may be waiting for the task, so keep the process alive.
     this.#thread.ref();
     this.#thread.postMessage(task);
   }
@@ -75,7 +76,7 @@ export class ThreadWorker implements JobWorker {
     this.#thread = undefined;
     this.#tell = undefined;
     this.#closeLocal();
-    // Node.js closes the files of a thread that ends.
+    // Node.js closes a thread's files when it terminates.
     if (thread === undefined) done();
     else void thread.terminate().then(() => setImmediate(done));
   }
@@ -96,7 +97,7 @@ export class ThreadWorker implements JobWorker {
     thread.on('error', (error) => {
       reason = String(error);
     });
-    // Only now it is sure to make no more files.
+    // Only after `exit` is the thread certain to create no more files.
     thread.on('exit', (code) => {
       if (this.#thread !== thread) return;
       this.#thread = undefined;

@@ -1,6 +1,6 @@
 /**
- * The file `durable-sequence` of earlier releases: the number of the last commit of which the LevelDB database beside it was
- * known to be durable, in two places 4 KiB apart.
+ * Reads the file `durable-sequence` of data format 1: the number of the last commit known to be durable in
+ * the LevelDB database. It is stored twice, 4 KiB apart.
  */
 
 import { readFileSync } from 'node:fs';
@@ -12,7 +12,7 @@ const recordBytes = 16;
 const crcOffset = 12;
 const placeDistance = 4096;
 
-/** @returns `absent`, `unreadable`, or the number */
+/** Returns the commit number, `absent` or `unreadable`. */
 export function readPromise(path: string): 'absent' | 'unreadable' | number {
   let bytes: Uint8Array;
   try {

@@ -1,8 +1,10 @@
 /**
- * Converts the database of an earlier release: its rows are copied to a new store, and its files stay as they are.
+ * Converts a LevelDB database (data format 1) by copying its rows to a new store. The original files are
+ * kept.
  *
- * The copy grows in a folder that names the last commit it is made of. So one that was cut off is carried on, and one that
- * the earlier release has written past is begun anew. It gets its place when it is whole.
+ * The copy is built in a directory named after the database's last commit. An interrupted conversion
+ * therefore resumes, unless the old release has written since. The directory is renamed into place when it is
+ * complete.
  */
 
 import { existsSync, readdirSync, renameSync, rmSync, statfsSync, statSync } from 'node:fs';
@@ -27,20 +29,21 @@ export interface ConvertOptions {
   readonly random: Random;
   readonly log: Log;
   readonly isCounted: IsCounted;
-  /** Goes on without what cannot be read, and notes the loss. */
+  /** Skip unreadable data and record the loss, instead of failing. */
   readonly mayLack: boolean;
 }
 
 const draftBeginning = 'store-of-commit-';
 const pieceBytes = 32 * 1024 * 1024;
-/** Between two words of how far it is, milliseconds. */
+/** Milliseconds between progress log lines. */
 const tellEveryMs = 5000;
-/** How long it works at a time before signals and timers have their turn, milliseconds. */
+/** Milliseconds of work before yielding to signals and timers. */
 const stretchMs = 20;
 
 /**
- * @throws CodedError `storage-full` if there is no space for a copy: then nothing is left of it; `corrupt` if something
- * cannot be read and `mayLack` is not set
+ * Runs the conversion.
+ * @throws CodedError `storage-full` if the copy does not fit (it is then deleted); `corrupt` if data is
+ *   unreadable and `acceptLoss` is not set
  */
 export async function convert(options: ConvertOptions): Promise<void> {
   const { dataDir, database, random, log, isCounted, mayLack } = options;
@@ -99,7 +102,7 @@ export async function convert(options: ConvertOptions): Promise<void> {
   }
   if (isBegun) await database.check();
   if (database.damage !== undefined && !mayLack) {
-    // The database is set aside or accepted as it is: either way this copy is not the one that will count.
+    // The database will be quarantined or accepted as it is; in neither case is this copy used.
     rmSync(draft, { recursive: true });
     throw new CodedError('corrupt', 'none', database.damage);
   }
@@ -137,7 +140,7 @@ function bytesOf(directory: string): number {
   return readdirSync(directory).reduce((sum, name) => sum + statSync(join(directory, name)).size, 0);
 }
 
-/** Does a job to its end. @throws its error */
+/** Runs a job to completion. @throws the job's error */
 async function finished(job: Job): Promise<void> {
   let failure: unknown;
   let until = performance.now() + stretchMs;

@@ -1,8 +1,9 @@
 /**
- * Reads the database of earlier releases, which kept their rows in LevelDB: the folder `rows` of a data directory.
+ * Reads the LevelDB database of data format 1: the `rows` subdirectory of the data directory.
  *
- * LevelDB is silent about what it lost. So before it replays its log (and deletes it), the log is read for holes; then the
- * last commit is held against the one that was promised. And it skips blocks that it cannot read, and tells so only at the end.
+ * LevelDB does not report lost data. So its log is scanned for holes before LevelDB replays and deletes it,
+ * and the last commit is compared with `durable-sequence`. LevelDB also skips unreadable blocks, and reports
+ * that only at the end of an iteration.
  */
 
 import { existsSync, readdirSync } from 'node:fs';
@@ -17,16 +18,16 @@ import { scanLogs } from './log-scan.ts';
 type Database = ClassicLevel<Uint8Array, Uint8Array>;
 type Rows = Iterator<Database, Uint8Array, Uint8Array>;
 
-/** Where each commit wrote its number. */
+/** The key under which each commit stored its number. */
 const commitKey: ByteString = '\xff\x00commit';
 const pageBytes = 1024 * 1024;
 
-/** Where LevelDB had its files. */
+/** Returns LevelDB's directory. */
 export function levelDbDirectory(dataDir: string): string {
   return join(dataDir, 'rows');
 }
 
-/** Other files of it in a data directory. */
+/** The other files of data format 1 in the data directory. */
 export const LEVELDB_FILES: readonly string[] = ['durable-sequence', 'trial'];
 
 function promisePath(dataDir: string): string {
@@ -41,12 +42,12 @@ export class LevelDbReader {
   readonly #database: Database;
   /** Number of the last commit. */
   readonly commit: number;
-  /** Which commits are missing, in words. */
+  /** A description of the missing commits, if any. */
   readonly loss: string | undefined;
-  /** What could not be read, in words. */
+  /** A description of the unreadable data, if any. */
   damage: string | undefined;
   #iterator: Rows | undefined;
-  /** Where the iterator stands. */
+  /** The iterator's position. */
   #next: ByteString = '';
   #pageEntries = 1000;
 
@@ -60,7 +61,7 @@ export class LevelDbReader {
   static async open(dataDir: string): Promise<LevelDbReader> {
     const directory = levelDbDirectory(dataDir);
     const names = existsSync(directory) ? readdirSync(directory) : [];
-    // LevelDB would take it for a new database, and delete the tables.
+    // LevelDB would treat it as a new database and delete the tables.
     if (!names.includes('CURRENT') && names.some((name) => name.endsWith('.ldb')))
       throw damaged(directory, 'its file CURRENT is missing');
     const { hole } = await scanLogs(directory);
@@ -92,7 +93,8 @@ export class LevelDbReader {
   }
 
   /**
-   * The next rows from a key on, in order; none at the end. What cannot be read is left out, and `damage` tells so at the end.
+   * Reads the next rows in key order, starting at `from`; none at the end. Unreadable rows are skipped, and
+   * `damage` is set by the end.
    * @throws CodedError
    */
   async read(from: ByteString): Promise<StorageEntry[]> {
@@ -112,7 +114,7 @@ export class LevelDbReader {
     this.#next = from;
   }
 
-  /** LevelDB keeps the error of a block that it skips to the end, where it comes instead of the last page. */
+  /** Reads a page. LevelDB defers the error of a skipped block, and throws it instead of the last page. */
   async #page(): Promise<[Uint8Array, Uint8Array][]> {
     try {
       return await this.#iterator!.nextv(this.#pageEntries);
@@ -127,12 +129,12 @@ export class LevelDbReader {
     }
   }
 
-  /** Reads everything, to find damage. */
+  /** Reads all rows to detect damage. */
   async check(): Promise<void> {
     for (let from = ''; ; from = this.#next) if ((await this.read(from)).length === 0) return;
   }
 
-  /** Bytes on disk of the rows below a key, roughly. */
+  /** Returns the approximate disk size of the rows below a key. */
   bytesBelow(key: ByteString): Promise<number> {
     return this.#database.approximateSize(new Uint8Array(), byteText(key));
   }
@@ -147,7 +149,7 @@ function byteText(text: ByteString): Uint8Array {
   return Buffer.from(text, 'latin1');
 }
 
-/** Which commits that were promised are gone, in words. */
+/** Describes the durable commits that are missing, if any. */
 function missing(commit: number, path: string): string | undefined {
   const promise = readPromise(path);
   if (typeof promise === 'number') {
@@ -170,7 +172,7 @@ async function loadLibrary(directory: string): Promise<typeof import('classic-le
   }
 }
 
-/** What an error says, wherever abstract-level put it. */
+/** Returns the error's message, unwrapping the cause that abstract-level adds. */
 function textOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   return error.cause instanceof Error ? error.cause.message : error.message;
@@ -184,7 +186,7 @@ function damaged(directory: string, text: string): CodedError {
   );
 }
 
-/** LevelDB tells causes only as text. */
+/** Classifies an error by its message, since LevelDB has no error codes. */
 function coded(directory: string, error: unknown): CodedError {
   if (error instanceof CodedError) return error;
   const text = textOf(error);

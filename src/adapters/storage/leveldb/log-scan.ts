@@ -1,13 +1,12 @@
 /**
- * Reads LevelDB's commit logs before LevelDB does, to find what it would not tell.
+ * Scans LevelDB's write-ahead logs before LevelDB opens them, to detect losses that it would not report.
  *
- * LevelDB skips a damaged stretch of its log and goes on with what follows: a hole, opened silently.
- * But each batch in the log carries the number of its first row and its count, so batches that follow
- * each other have numbers that do too. A valid batch after a damaged stretch, or a number that does not
- * follow, is a hole. Damage with nothing valid behind it is a torn tail, the normal end of a crash;
- * whether that tail had been promised is for the file of promises to say (`commit-promise.ts`).
+ * LevelDB silently skips a damaged region of its log and replays the rest. But each batch carries its first
+ * sequence number and its row count, so gaps are detectable. A valid batch after a damaged region, or a jump
+ * in sequence numbers, is a hole. Damage with nothing valid after it is a torn tail, which is normal after a
+ * crash; `commit-promise.ts` shows whether that tail was durable.
  *
- * The format is LevelDB's `doc/log_format.md`: blocks of 32 KiB, in them fragments of a 7-byte header
+ * The format is described in LevelDB's `doc/log_format.md`: 32 KiB blocks of fragments, each a 7-byte header
  * (masked CRC-32C, length, type) and data.
  */
 
@@ -37,7 +36,7 @@ export function crc32c(bytes: Uint8Array, start: number, end: number): number {
   return ~c >>> 0;
 }
 
-/** LevelDB stores checksums masked, because a checksum of data with checksums in it is weak. */
+/** Masks a CRC as LevelDB does, because the CRC of data that embeds CRCs is weak. */
 export function masked(crc: number): number {
   return (((crc >>> 15) | (crc << 17)) + 0xa282ead8) >>> 0;
 }
@@ -45,19 +44,19 @@ export function masked(crc: number): number {
 export interface LogScan {
   /** Batches read. */
   readonly batches: number;
-  /** What is missing, in words, or undefined when no hole was found. */
+  /** A description of the first hole, if any. */
   readonly hole: string | undefined;
 }
 
-/** Walks one log: finds the batches that can be vouched for and checks that they follow each other. */
+/** Parses the logs in order, and checks that the intact batches have consecutive sequence numbers. */
 class LogWalk {
   batches = 0;
   hole: string | undefined = undefined;
   #expected: number | undefined = undefined;
-  /** Where a damaged stretch began, until a valid batch shows that it is a hole. */
+  /** The start of a damaged region. It becomes a hole if a valid batch follows. */
   #damage: string | undefined = undefined;
   #file = '';
-  /** The first bytes of the record being read: its batch header, which fragments may cut anywhere. */
+  /** The batch header of the current record, which may span fragments. */
   readonly #header = new Uint8Array(batchHeaderBytes);
   #headerLength = 0;
   #inRecord = false;
@@ -76,7 +75,7 @@ class LogWalk {
       const stored =
         (bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24)) >>> 0;
       if (end > bytes.length || type < full || type > last || masked(crc32c(bytes, at + 6, end)) !== stored) {
-        // LevelDB too gives up the rest of the block.
+        // LevelDB also skips the rest of the block.
         this.#damaged(fileOffset + at);
         return;
       }
@@ -128,9 +127,8 @@ class LogWalk {
 }
 
 /**
- * Reads all logs in a LevelDB directory (which may be absent) in order.
- *
- * Costs about 3 ms a MiB of log. It only reads, so a database open elsewhere is not disturbed.
+ * Scans all logs of a LevelDB directory, which may be absent. Takes about 3 ms per MiB. Read-only, so it is
+ * safe on a database that is open elsewhere.
  */
 export async function scanLogs(directory: string): Promise<LogScan> {
   const names = (await logNames(directory)).sort((a, b) => Number.parseInt(a, 10) - Number.parseInt(b, 10));
@@ -154,7 +152,7 @@ export async function scanLogs(directory: string): Promise<LogScan> {
   return { batches: walk.batches, hole: walk.hole };
 }
 
-/** Names of the commit logs in a LevelDB directory; none when it is absent. */
+/** Returns the names of the log files in a LevelDB directory, or none if it is absent. */
 export async function logNames(directory: string): Promise<string[]> {
   try {
     return (await readdir(directory)).filter((name) => name.endsWith('.log'));
