@@ -1,6 +1,6 @@
 /**
- * What the page asks of the node that it came from. It asks every two seconds, and not while it is hidden: a page in the
- * background costs nothing.
+ * Requests from the status page to the node that served it. The page polls every two seconds and pauses while
+ * its tab is hidden, so a background tab causes no load.
  */
 
 import { useEffect, useRef, useState } from 'preact/hooks';
@@ -9,11 +9,11 @@ import { CHART_SECONDS } from './overview.ts';
 import { type Rates, ratesBetween } from './rates.ts';
 
 const intervalMs = 2000;
-/** A node that does not answer within this is taken for dead. */
+/** A request that takes longer than this is aborted, and the node is shown as unresponsive. */
 const patienceMs = 8000;
 const keepCredentials = 'dure-login';
 
-/** What is shown to the node with each request; kept until the tab is closed. */
+/** Returns the `Authorization` header to send with each request. It is stored until the tab is closed. */
 export function credentials(): string | null {
   return sessionStorage.getItem(keepCredentials);
 }
@@ -27,7 +27,10 @@ export function logOut(): void {
   sessionStorage.removeItem(keepCredentials);
 }
 
-/** A request to the node, with the login. @param path below that of the page */
+/**
+ * Sends a request to the node with the stored credentials.
+ * @param path relative to the page's URL
+ */
 export function ask(path: string, init: RequestInit = {}): Promise<Response> {
   const headers = new Headers(init.headers);
   const login = credentials();
@@ -36,15 +39,18 @@ export function ask(path: string, init: RequestInit = {}): Promise<Response> {
   return fetch(path, { ...init, headers, signal, credentials: 'omit' });
 }
 
-/** What is known of the cluster. */
+/** The latest cluster overview and the rates derived from earlier ones. */
 export interface Seen {
   readonly look: PageLook | undefined;
   readonly history: readonly Rates[];
-  /** When the node answered last, milliseconds since 1970; undefined while it does. */
+  /** Unix time in milliseconds of the last successful poll; undefined while the node responds. */
   readonly silentSince: number | undefined;
 }
 
-/** @param login asks at once when it changes */
+/**
+ * Polls the cluster overview.
+ * @param login a change triggers an immediate poll
+ */
 export function useLook(login: string | null): Seen {
   const [seen, setSeen] = useState<Seen>({ look: undefined, history: [], silentSince: undefined });
   const answeredAt = useRef(Date.now());

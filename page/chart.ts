@@ -1,4 +1,7 @@
-/** Lines over the last minutes, drawn by uPlot. Colours are those of the style sheet, also when day turns to night. */
+/**
+ * A time-series chart, drawn by uPlot. Colours come from the style sheet, and the chart is redrawn when the
+ * colour scheme changes.
+ */
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
@@ -7,18 +10,18 @@ import UPlot from 'uplot';
 
 export interface Line {
   readonly name: string;
-  /** A custom property of the style sheet: `--reads`. */
+  /** Name of a CSS custom property, such as `--reads`. */
   readonly color: string;
-  /** One a time; null leaves a gap. */
+  /** One value per entry of `times`; null leaves a gap. */
   readonly values: readonly (number | null)[];
 }
 
 interface ChartProps {
   readonly title: string;
-  /** Seconds since 1970, rising. */
+  /** Unix times in seconds, ascending. */
   readonly times: readonly number[];
   readonly lines: readonly Line[];
-  /** How much time is shown, seconds. */
+  /** Width of the time axis, in seconds. */
   readonly span: number;
 }
 
@@ -111,7 +114,7 @@ function timeOfDay(seconds: number): string {
   return new Date(seconds * 1000).toLocaleTimeString('en-GB');
 }
 
-/** `12k` for 12,000. */
+/** Formats 12,000 as `12k`. */
 function short(value: number): string {
   if (value >= 1e6) return `${value / 1e6}M`;
   return value >= 1000 ? `${value / 1000}k` : String(value);

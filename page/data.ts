@@ -1,4 +1,4 @@
-/** The data: finds keys by their beginning, shows what a key holds and where, and changes it. */
+/** The data view: lists keys by prefix, shows a key's value and replicas, and edits it. */
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
@@ -16,7 +16,7 @@ export function Data({ look, history, say, route }: ViewProps & { readonly route
   const topology = useTopology({ look, history });
   const [db, setDb] = useState(route.db);
   const [key, setKey] = useState<KeyName | undefined>(undefined);
-  // A link leads to a key; who comes by the menu chooses one.
+  // A link can preselect a key. When the view is opened from the menu, the route has none.
   useEffect(() => {
     if (route.key !== '') setKey(nameOfText(route.key));
     setDb(route.db);
@@ -50,7 +50,7 @@ interface KeyListProps {
   readonly choose: (key: KeyName) => void;
 }
 
-/** So many are looked for at a time, in at most so many requests. */
+/** Each load looks for `keysPerLoad` more keys, in at most `pagesMax` requests. */
 const keysWanted = 50;
 const pagesMax = 64;
 const nothing: KeysPage = { keys: [], cursor: null };
@@ -63,7 +63,7 @@ function KeyList({ db, say, chosen, choose }: KeyListProps): VNode {
   const load = async (before: KeysPage): Promise<void> => {
     try {
       let { keys, cursor } = before;
-      // A page may be empty and yet not the last, since keys lie by slot.
+      // Keys are ordered by slot, so a page can be empty without being the last.
       let pages = 0;
       do {
         const next = await listKeys(prefix, db, cursor);

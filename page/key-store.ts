@@ -1,12 +1,15 @@
-/** Reads and changes keys through the HTTP API (docs/reference/http.md), by the rules that it has for everybody. */
+/**
+ * Reads and writes keys through the public HTTP API (docs/reference/http.md). The page has no special
+ * privileges.
+ */
 
 import { ask } from './asking.ts';
 import type { Say } from './words.ts';
 
-/** A key as an address names it: percent-encoded, since it may be any bytes. */
+/** A key name. `path` is percent-encoded for URLs, because a key may contain any bytes. */
 export interface KeyName {
   readonly path: string;
-  /** For people; bytes that are no text are shown as base64. */
+  /** The display form. A key that is not valid UTF-8 is shown as base64. */
   readonly text: string;
 }
 
@@ -20,26 +23,26 @@ function nameOfJson({ key, keyBase64 }: { readonly key?: string; readonly keyBas
   return { path: bytes.map((byte) => `%${byte}`).join(''), text: `base64:${keyBase64}` };
 }
 
-/** One of the values of a key. */
+/** One value of a key. */
 export interface KeyValue {
-  /** Undefined if its bytes are no text; then there is only `base64`. */
+  /** Undefined if the value is not valid UTF-8. */
   readonly text: string | undefined;
   readonly base64: string;
   readonly writtenAt: number;
-  /** Milliseconds since 1970; undefined: it stays. */
+  /** Unix time in milliseconds; undefined if the value does not expire. */
   readonly expiresAt: number | undefined;
 }
 
 export interface KeyState {
-  /** string, list, hash, set, zset or stream; undefined if there is no such key. */
+  /** string, list, hash, set, zset or stream; undefined if the key does not exist. */
   readonly type: string | undefined;
-  /** What a change that expects just this is to name. */
+  /** The ETag to send in a write that is conditional on this state. */
   readonly etag: string;
-  /** The newest first; several if they were written without knowing of each other. */
+  /** Newest first. There are several if the key has siblings. */
   readonly values: readonly KeyValue[];
 }
 
-/** What the node refused, in its words. */
+/** An error response from the node, with its problem code and detail. */
 export class Refused extends Error {
   readonly code: string;
 
@@ -49,14 +52,14 @@ export class Refused extends Error {
   }
 }
 
-/** What a failed request is to tell people. */
+/** Returns the message to display for a failed request. */
 export function wordsOf(error: unknown, say: Say): string {
   if (!(error instanceof Refused)) return say('notAnswered');
   if (error.code === 'unauthorized') return say('unauthorized');
   return error.code === 'precondition-failed' ? say('changedMeanwhile') : error.message;
 }
 
-/** @throws Refused unless the node did what was asked */
+/** Returns the response if it is a success or a 300 (siblings). @throws ApiError otherwise */
 export async function checked(response: Response): Promise<Response> {
   if (response.ok || response.status === 300) return response;
   const problem = (await response.json().catch(() => ({}))) as { code?: string; detail?: string };
@@ -112,7 +115,7 @@ function siblingsOf({ siblings }: SiblingsJson): readonly KeyValue[] {
   }));
 }
 
-/** What a change expects of the key: an ETag, that it is not there, or nothing. */
+/** The precondition of a write: an ETag matches, the key does not exist, or none. */
 export type Expected = { readonly etag: string } | 'absent' | 'anything';
 
 function conditionOf(expected: Expected): Readonly<Record<string, string>> {
@@ -120,7 +123,10 @@ function conditionOf(expected: Expected): Readonly<Record<string, string>> {
   return expected === 'absent' ? { 'if-none-match': '*' } : { 'if-match': expected.etag };
 }
 
-/** @param ttl such as `30s`; empty: it stays, or as long as the policy says. @throws Refused */
+/**
+ * @param ttl such as `30s`; if empty, the policy's default applies
+ * @throws ApiError
+ */
 export async function writeKey(
   key: KeyName,
   db: number,
@@ -133,18 +139,18 @@ export async function writeKey(
   await checked(await ask(addressOf(key, db) + lives, { method: 'PUT', headers, body: text }));
 }
 
-/** @throws Refused */
+/** @throws ApiError */
 export async function deleteKey(key: KeyName, db: number, expected: Expected): Promise<void> {
   await checked(await ask(addressOf(key, db), { method: 'DELETE', headers: conditionOf(expected) }));
 }
 
 export interface KeysPage {
   readonly keys: readonly KeyName[];
-  /** To go on with; null at the end. */
+  /** Cursor of the next page; null after the last. */
   readonly cursor: string | null;
 }
 
-/** @throws Refused */
+/** @throws ApiError */
 export async function listKeys(prefix: string, db: number, cursor: string | null): Promise<KeysPage> {
   const query = new URLSearchParams({ prefix, db: String(db), limit: '100', ...(cursor ? { cursor } : {}) });
   const response = await checked(await ask(`v1/keys?${query}`));

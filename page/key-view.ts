@@ -1,4 +1,4 @@
-/** One key: its kind, value or values, where it lies and how long it lives; and a form that changes it. */
+/** The details of one key (type, values, replicas and TTL) and a form to edit it. */
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
@@ -38,14 +38,14 @@ export function KeyView({ name, db, topology, away, say }: KeyProps): VNode {
     }
   };
   useEffect(() => void read(), []);
-  // On a phone it stands below the list of keys.
+  // On a narrow screen this section is below the key list, so scroll it into view.
   const section = useRef<HTMLElement>(null);
   useEffect(() => void section.current?.scrollIntoView({ block: 'nearest' }), [state === undefined]);
   const readAgain = (): void => {
     setTold('');
     read();
   };
-  /** Does something, says how it went, and shows what is there then. */
+  /** Runs a write, displays its outcome, and reloads the key. */
   const change = async (work: () => Promise<void>, done: string): Promise<void> => {
     try {
       await work();
@@ -79,7 +79,7 @@ function Facts({ state, name, db, topology, away, say }: KeyProps & { readonly s
     facts.push([say('expires'), expiresAt === undefined ? say('never') : durationWords(expiresAt - now)]);
     facts.push([say('versions'), String(state.values.length)]);
   }
-  // Keys of other databases have a prefix that decides too.
+  // In other databases the stored key has a prefix that also affects its slot.
   if (topology !== undefined && db === 0 && !name.text.startsWith('base64:')) {
     const owners = placeOf(name.text, topology)
       .owners.map((id) => (away.has(id) ? `${id} (${say('down')})` : id))
@@ -103,7 +103,7 @@ interface EditorProps {
   readonly change: (work: () => Promise<void>, done: string) => Promise<void>;
 }
 
-/** What is left of the time to live, as a request says it: a write would begin it anew. */
+/** Returns the remaining TTL in request syntax, so that saving the value keeps its expiry. */
 function ttlOf(value: KeyValue | undefined): string {
   if (value?.expiresAt === undefined) return '';
   return `${Math.max(1, Math.round((value.expiresAt - Date.now()) / 1000))}s`;
@@ -185,7 +185,7 @@ function Siblings({ values, say, take }: SiblingsProps): VNode {
     </ul>`;
 }
 
-/** JSON over several lines, unless that would change it: it may hold numbers that are too long for a browser. */
+/** Pretty-prints JSON unless parsing would alter it, as it does with numbers beyond double precision. */
 function laidOut(text: string): string {
   try {
     const value: unknown = JSON.parse(text);

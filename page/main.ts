@@ -1,4 +1,7 @@
-/** The page that every node serves at `/`: its frame, and which view is shown. */
+/**
+ * Entry point of the status page that every node serves at `/`: the header, the login form and view
+ * selection.
+ */
 
 import { html, render } from 'htm/preact';
 import type { VNode } from 'preact';
@@ -99,7 +102,7 @@ interface SilenceProps {
   readonly say: Say;
 }
 
-/** The node that the page came from does not answer: its other pages do. */
+/** Shown when the node that served the page stops responding. Links to the same page on the other nodes. */
 function Silence({ look, silentSince, say }: SilenceProps): VNode {
   const others = (look?.nodes ?? []).filter(({ id, own }) => id !== look?.node && own !== undefined);
   return html`<section class="verdict critical" role="alert">

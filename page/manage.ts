@@ -1,4 +1,4 @@
-/** What people change of the cluster: its members, and the policies of its keys. */
+/** The management view: membership changes and key policies. */
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
@@ -6,7 +6,7 @@ import { Members } from './members.ts';
 import type { ViewProps } from './overview.ts';
 import { Policies } from './policies.ts';
 
-/** Who may not change anything sees who the members are. */
+/** Users without administrator permissions see only the member list. */
 export function Manage(props: ViewProps): VNode {
   const { look, say } = props;
   return html`<${Members} ...${props} />

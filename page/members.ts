@@ -1,4 +1,4 @@
-/** Changes of the members: who joins, leaves, is removed or gets another weight. */
+/** Membership changes: add, decommission or remove a node, or change its weight. */
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
@@ -12,10 +12,10 @@ import { Field, Planned, send, type Wish } from './planned.ts';
 import { useTopology } from './ring.ts';
 import type { Say, Word } from './words.ts';
 
-/** A change that somebody thinks about. */
+/** A membership change that is being edited and has not been submitted. */
 interface Intent {
   readonly kind: 'join' | 'leave' | 'remove' | 'weight';
-  /** Of the member; empty for `join`. */
+  /** The member's id; empty for `join`. */
   readonly id: string;
 }
 
@@ -101,10 +101,10 @@ function fieldsOf({ kind, id }: Intent, { members }: TopologyAnswer): Fields {
   return { id: `n${number}`, host: '127.0.0.1', peerPort: String(port), zone: 'default', weight: '1' };
 }
 
-/** As `dure node` has it: the Redis port is this far below that for other nodes, and the one of HTTP as far above. */
+/** As in `dure node`, the Redis port is this far below the peer port, and the HTTP port this far above it. */
 const portStep = 1000;
 
-/** The request, and the command that does the same. */
+/** Returns the API request for a change, and the equivalent CLI command. */
 function wishOf({ kind, id }: Intent, fields: Fields): [wish: Wish, command: string] {
   const { host = '', zone = '', weight = '' } = fields;
   const command = `npx dure node ${kind} ${kind === 'join' ? fields.id : id}`;
@@ -130,7 +130,7 @@ interface IntendedProps extends Pick<ViewProps, 'look' | 'say'> {
 function Intended({ intent, topology, look, say, end }: IntendedProps): VNode {
   const { kind, id } = intent;
   const [fields, setFields] = useState(() => fieldsOf(intent, topology));
-  // It starts a node by itself; elsewhere one says where it will be, and starts it there.
+  // `dure dev` starts the new node itself. Otherwise the operator enters its address here and then starts it.
   const isOfDev = kind === 'join' && look.mayBreak === true;
   const [wish, command] = wishOf(intent, fields);
   const carryOut = async (): Promise<void> => {
@@ -156,7 +156,7 @@ function Intended({ intent, topology, look, say, end }: IntendedProps): VNode {
   <//>`;
 }
 
-/** What starts the process of a node that was taken in, on its machine. */
+/** Returns the command that starts a newly added node on its machine. */
 function startWords({ id, host, peerPort, zone }: Fields, { cluster }: TopologyAnswer): string {
   const port = Number(peerPort);
   const ports = `--ports-resp ${port - portStep} --ports-peer ${port} --ports-http ${port + portStep}`;

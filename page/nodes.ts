@@ -1,4 +1,4 @@
-/** The nodes of the cluster, zone by zone: how each is, what it uses, and how much waits for it. */
+/** One card per node, grouped by zone: its state, resource usage and pending hints. */
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
@@ -11,7 +11,7 @@ interface NodesProps {
   readonly look: PageLook;
   readonly rates: Rates | undefined;
   readonly say: Say;
-  /** More about a node, such as buttons. */
+  /** Renders extra content for a node's card, such as buttons. */
   readonly more?: ((node: PageNode) => VNode | undefined) | undefined;
 }
 
@@ -60,7 +60,7 @@ function NodeCard({ node, look, rates, say, more }: NodesProps & { readonly node
   </li>`;
 }
 
-/** As `dure status` says it. */
+/** Returns the node's state as `dure status` reports it. */
 function stateOf({ own, others }: PageNode, say: Say): [state: string, tone: Tone] {
   if (own === undefined)
     return others.down + others.left > 0 ? [say('down'), 'bad'] : [say('silent'), 'warn'];

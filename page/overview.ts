@@ -1,4 +1,4 @@
-/** The first view: is all well, and if not, what to do; then who is there, and what clients do. */
+/** The overview: cluster health with recommended actions, the nodes, and client activity. */
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
@@ -13,15 +13,15 @@ import type { Language, Say } from './words.ts';
 
 export interface ViewProps {
   readonly look: PageLook;
-  /** Of the last minutes, the last one at the end. */
+  /** Rates of the last few minutes, oldest first. */
   readonly history: readonly Rates[];
   readonly language: Language;
   readonly say: Say;
 }
 
-/** What charts show, seconds. */
+/** Time span of the charts, in seconds. */
 export const CHART_SECONDS = 180;
-/** With fewer the charts look empty. */
+/** With fewer points the charts look empty, so an explanation is shown. */
 const chartPointsFew = 15;
 const linesMax = 4;
 const commandsShown = 8;
@@ -43,7 +43,7 @@ export function Verdict({ look, language, say }: ViewProps): VNode {
     ${reasons.map(({ code, subject, severity, what, meaning, action, saidBy }) => {
       const korean = language === 'ko' ? REASONS_IN_KOREAN.get(code) : undefined;
       const figures = korean === undefined ? '' : figuresInKorean({ what, meaning });
-      // Who says it matters where others do not.
+      // Name the reporting nodes only if not all nodes report this reason.
       const sayers = saidBy.length === answering ? [] : saidBy.filter((id) => id !== subject);
       return html`<article key=${`${code} ${subject} ${saidBy[0]}`} class=${severity}>
         <h3>
@@ -64,7 +64,7 @@ export function Verdict({ look, language, say }: ViewProps): VNode {
 
 type ChangeStatus = NonNullable<NonNullable<PageNode['own']>['change']>;
 
-/** A change of the members, over all nodes that fetch for it. */
+/** Shows the progress of a membership change, summed over all nodes that fetch data for it. */
 export function Change({ look, say }: ViewProps): VNode | null {
   const changes = look.nodes.flatMap(({ own }) => (own?.change === undefined ? [] : [own.change]));
   const [first] = changes;
@@ -89,7 +89,7 @@ export function Change({ look, say }: ViewProps): VNode | null {
   </section>`;
 }
 
-/** What clients do: drawn over the last minutes, and in tables for now. */
+/** Shows client activity: charts of the last few minutes and tables of current rates. */
 function Work(props: ViewProps): VNode {
   const { look, history, say } = props;
   const times = history.map(({ at }) => at);
@@ -202,7 +202,7 @@ interface Logged {
   readonly client: string;
 }
 
-/** Commands that a node has logged, with what was remarkable. */
+/** Lists entries of the slow or large command log, each with its duration or size. */
 function LoggedCommands(props: {
   readonly title: string;
   readonly none: string;

@@ -1,6 +1,6 @@
 /**
- * A change of the cluster that somebody thinks about: the node is asked what it would do, and the command that does the same is
- * shown, before there is a button to carry it out.
+ * A form that previews a cluster change. It requests a dry run (`plan=true`) and shows the result and the
+ * equivalent CLI command. The submit button is enabled only after the dry run succeeds.
  */
 
 import { html } from 'htm/preact';
@@ -10,18 +10,18 @@ import { ask } from './asking.ts';
 import { checked, wordsOf } from './key-store.ts';
 import type { Say } from './words.ts';
 
-/** What is asked of the node. */
+/** The API request that makes the change. */
 export interface Wish {
-  /** With a `?`, to which `plan=true` is added. */
+  /** Must end with `?` or `&` for a dry run, which appends `plan=true`. */
   readonly path: string;
   readonly method: 'POST' | 'PUT' | 'DELETE';
   readonly body?: object | string | undefined;
 }
 
-/** A change waits for the other nodes. */
+/** Longer than the usual timeout, because a change waits for the other nodes. */
 const changeMs = 20_000;
 
-/** @throws Refused */
+/** @throws ApiError */
 export async function send({ path, method, body }: Wish): Promise<Response> {
   const sent = body === undefined ? {} : { body: JSON.stringify(body) };
   const headers: Record<string, string> = body === undefined ? {} : { 'content-type': 'application/json' };
@@ -30,14 +30,14 @@ export async function send({ path, method, body }: Wish): Promise<Response> {
 
 interface PlannedProps<Plan> {
   readonly wish: Wish;
-  /** What one would type for it. */
+  /** The equivalent CLI command. */
   readonly command: string;
-  /** To be typed by who means it, where data may be lost; else empty. */
+  /** Text that the user must type to confirm a change that can lose data; empty for other changes. */
   readonly typed: string;
   readonly say: Say;
   readonly children: ComponentChildren;
   readonly show: (plan: Plan) => VNode;
-  /** @throws Refused */
+  /** @throws ApiError */
   readonly carryOut: () => Promise<void>;
   readonly leave: () => void;
 }
@@ -90,7 +90,7 @@ interface FieldProps {
   readonly value: string;
   readonly change: (value: string) => void;
   readonly placeholder?: string;
-  /** Id of a `datalist`. */
+  /** The id of a `datalist` element. */
   readonly list?: string;
 }
 

@@ -1,4 +1,4 @@
-/** The policies of key prefixes: what holds, and a form that changes it once it has said what that means. */
+/** Lists the policies of key prefixes, with a form that previews and applies a change. */
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
@@ -15,11 +15,11 @@ import { checked, wordsOf } from './key-store.ts';
 import { Field, Planned, send, type Wish } from './planned.ts';
 import type { Say } from './words.ts';
 
-/** A policy that somebody thinks about. */
+/** A policy change that is being edited and has not been submitted. */
 interface Draft {
   readonly prefix: string;
   readonly db: number;
-  /** Undefined takes back what was set. */
+  /** Undefined unsets the run-time policy. */
   readonly policy: string | undefined;
 }
 
@@ -95,7 +95,7 @@ function commandOf({ prefix, db, policy }: Draft): string {
 
 interface DraftedProps {
   readonly draft: Draft;
-  /** N. */
+  /** The replication factor N. */
   readonly replicas: number;
   readonly say: Say;
   readonly end: (words: string) => void;

@@ -1,6 +1,6 @@
 /**
- * From what nodes have counted since their start to what happens a second, over all of them: a rate is the difference of
- * two looks. A node that was started again counts from nothing, and is left out of one look.
+ * Derives cluster-wide rates from the nodes' cumulative counters, by subtracting two consecutive polls. A
+ * restart resets a node's counters, so that node is left out of one interval.
  */
 
 import type { ActivityAnswer } from '../src/http/api/activity.ts';
@@ -8,7 +8,7 @@ import type { PageLook } from '../src/main/process/cluster-overview.ts';
 
 export interface NodeRates {
   readonly requests: number;
-  /** Cores it keeps busy. */
+  /** CPU usage, in cores. */
   readonly processor: number;
 }
 
@@ -16,7 +16,7 @@ export interface CommandRates {
   readonly name: string;
   readonly calls: number;
   readonly errors: number;
-  /** Of the node where it is longest; null where nothing was measured. */
+  /** The maximum over all nodes; null if there are no samples. */
   readonly p50Ms: number | null;
   readonly p99Ms: number | null;
 }
@@ -28,17 +28,17 @@ export interface KeyRates {
   readonly writes: number;
 }
 
-/** One moment of the cluster; everything a second. */
+/** The cluster's rates, per second, over one polling interval. */
 export interface Rates {
-  /** Seconds since 1970. */
+  /** Unix time in seconds. */
   readonly at: number;
   readonly reads: number;
   readonly writes: number;
   readonly failures: number;
   readonly nodes: ReadonlyMap<string, NodeRates>;
-  /** The most called first. */
+  /** Sorted by call rate, highest first. */
   readonly commands: readonly CommandRates[];
-  /** The most asked for first. */
+  /** Sorted by request rate, highest first. */
   readonly keys: readonly KeyRates[];
 }
 
@@ -46,7 +46,10 @@ const keysShown = 10;
 
 type Pair = readonly [before: ActivityAnswer, now: ActivityAnswer];
 
-/** What happened between two looks; undefined if no node told of both. @param at seconds since 1970 */
+/**
+ * Returns the rates between two polls, or undefined if no node reported activity in both.
+ * @param at Unix time in seconds
+ */
 export function ratesBetween(before: PageLook, now: PageLook, at: number): Rates | undefined {
   const pairs = now.nodes.flatMap(({ id, activity }): readonly Pair[] => {
     const earlier = before.nodes.find((node) => node.id === id)?.activity;
@@ -67,7 +70,7 @@ export function ratesBetween(before: PageLook, now: PageLook, at: number): Rates
   };
 }
 
-/** @param count what was counted between the two */
+/** @param count returns the counter's increase over the interval */
 function rate(pair: Pair, count: (pair: Pair) => number): number {
   return Math.max(0, (count(pair) / (pair[1].clockMs - pair[0].clockMs)) * 1000);
 }

@@ -1,6 +1,7 @@
 /**
- * The reasons of the verdict in Korean. Nodes say them in English, with their figures; here each has its heading, what it means and
- * what to do, by its code, and the figures are taken from what the nodes say. A code that is not here is shown as they say it.
+ * Korean translations of the health reasons. Nodes report reasons in English. This file maps each reason code
+ * to a Korean title, meaning and action, and extracts the numbers from the English text. A reason with an
+ * unknown code is shown in English.
  */
 
 import type { PageLook } from '../src/main/process/cluster-overview.ts';
@@ -11,7 +12,7 @@ export interface ReasonWords {
   readonly action: string;
 }
 
-/** Each code that there is, or it is no TypeScript. */
+/** The type checker requires a row for every code. */
 type Code = PageLook['reasons'][number]['code'];
 type Row = readonly [title: string, meaning: string, action: string];
 
@@ -170,7 +171,10 @@ export const REASONS_IN_KOREAN: ReadonlyMap<string, ReasonWords> = new Map(
 const time = String.raw`(\d[\d.]*m?[smhd](?: \d+[smh])?)`;
 const count = String.raw`(\d[\d,]*)`;
 
-/** What stands in the words of `src/node/api/verdict.ts` and its kind, and how that is said in Korean. */
+/**
+ * Patterns that match the English texts of `src/node/api/verdict.ts` and other sources of reasons, each with
+ * its Korean replacement.
+ */
 const figures: readonly (readonly [english: string, korean: string])[] = [
   [`silent for ${time}`, '$1 동안 응답 없음'],
   [`${count} hints? (?:is|are) pending`, '기다리는 행 $1개'],
@@ -201,7 +205,7 @@ const figures: readonly (readonly [english: string, korean: string])[] = [
 ];
 const patterns = figures.map(([english, korean]) => [new RegExp(english), korean] as const);
 
-/** The figures of a reason in Korean; empty if it has none. */
+/** Returns the numbers and names in a reason, phrased in Korean; empty if it has none. */
 export function figuresInKorean({
   what,
   meaning,
@@ -215,7 +219,7 @@ export function figuresInKorean({
     .join(', ');
 }
 
-/** The sentence below the verdict (`src/main/cli/status-view.ts`) in Korean. */
+/** Translates the advice below the verdict (`src/main/cli/status-view.ts`) into Korean. */
 export function adviceInKorean(advice: string): string {
   return advice.replace(
     /^Locks and unique numbers need policy PC\/EC \((.+?)\); the keys of (.+) have a different policy, .*$/,

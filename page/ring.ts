@@ -1,6 +1,6 @@
 /**
- * The ring: who owns what, drawn. Each partition is a part of the circle, and has a ring for each of its replicas: the
- * outermost shows who is asked first. Who looks for a key is shown its place; while members change, one also sees what moves.
+ * The ring view. Each partition is a sector of the circle, with one concentric band per replica and the
+ * primary outermost. The view can locate a key, and shows which partitions move during a membership change.
  */
 
 import { html } from 'htm/preact';
@@ -14,7 +14,7 @@ import type { ViewProps } from './overview.ts';
 import type { Route } from './route.ts';
 import type { Say } from './words.ts';
 
-/** The tables of a cluster change rarely; while they do, every two seconds is soon enough. */
+/** Loads the topology when the epoch changes, and on every poll while a membership change is in progress. */
 export function useTopology({
   look,
   history,
@@ -36,7 +36,7 @@ export function useTopology({
   return topology;
 }
 
-/** Where a key lies: who owns it now, and who will after the change under way. */
+/** A key's location: its current replicas, and its replicas after the change in progress. */
 export interface KeyPlace {
   readonly slot: number;
   readonly partition: number;
@@ -57,7 +57,7 @@ export function placeOf(key: string, { lists, partitions }: TopologyAnswer): Key
   };
 }
 
-/** The nodes that do not answer. */
+/** Returns the ids of the nodes that do not respond. */
 export function awayIn(look: ViewProps['look']): ReadonlySet<string> {
   return new Set(look.nodes.filter(({ own }) => own === undefined).map(({ id }) => id));
 }
@@ -95,11 +95,11 @@ interface PartsProps {
   readonly say: Say;
 }
 
-/** Neither green nor red, which say elsewhere how a node is. */
+/** Avoids green and red, which indicate node health elsewhere on the page. */
 const hues = [215, 45, 285, 185, 250, 315];
 const lightnesses = [52, 34, 72];
 
-/** A node has its colour by its place among the names. */
+/** Picks a node's colour by its index among the sorted ids. */
 function colorOf(topology: TopologyAnswer, id: string): string {
   const place = Math.max(0, topology.lists!.ids.indexOf(id));
   const lightness = lightnesses[Math.floor(place / hues.length) % lightnesses.length];
@@ -161,11 +161,11 @@ interface DrawingProps {
   readonly topology: TopologyAnswer;
   readonly place: KeyPlace | undefined;
   readonly away: ReadonlySet<string>;
-  /** Its parts alone are drawn in full colour. */
+  /** If set, only this node's partitions are drawn in full colour. */
   readonly chosen: string | undefined;
 }
 
-/** Thousands of parts: a canvas draws them in a moment. */
+/** Draws the ring on a canvas, which is fast enough for thousands of arcs. */
 function Drawing({ topology, place, away, chosen }: DrawingProps): VNode {
   const canvas = useRef<HTMLCanvasElement>(null);
   const isAway = [...away].join();
@@ -184,7 +184,7 @@ function Drawing({ topology, place, away, chosen }: DrawingProps): VNode {
   return html`<canvas ref=${canvas} role="img" aria-label=${`${topology.partitions} partitions${owners}`}></canvas>`;
 }
 
-/** Slot 0 is at the top, and they rise clockwise. */
+/** Slot 0 is at the top, and slots increase clockwise. */
 function angleOf(partition: number, partitions: number): number {
   return (partition / partitions) * 2 * Math.PI - Math.PI / 2;
 }
@@ -202,7 +202,7 @@ function drawOwners(
     const next = other?.[partition];
     for (const [rank, owner] of owners.entries()) {
       const from = angleOf(partition, partitions);
-      // A hair more than its part, or the back would shine through.
+      // Overlap the next arc slightly, or the background would show between them.
       const to = angleOf(partition + 1.15, partitions);
       const radius = outer - rank * (ringWidth + ringGap) - ringWidth / 2;
       context.strokeStyle = colors[owner]!;
@@ -211,7 +211,7 @@ function drawOwners(
       context.arc(0, 0, radius, from, to);
       context.stroke();
       if (next === undefined || next[rank] === owner || next[rank] === undefined) continue;
-      // It moves: half of its width has the colour of who comes.
+      // This replica is moving: draw the outer half of the band in the new node's colour.
       context.strokeStyle = colors[next[rank]]!;
       context.globalAlpha = isShown(ids[next[rank]]!) ? 1 : pale;
       context.lineWidth = ringWidth / 2;
@@ -224,7 +224,7 @@ function drawOwners(
   context.globalAlpha = 1;
 }
 
-/** A line through the rings, and on each the colour of who owns the key there. */
+/** Marks a key's partition with a radial line, and a dot in the colour of each replica. */
 function drawPlace(
   context: CanvasRenderingContext2D,
   { partition, owners }: KeyPlace,

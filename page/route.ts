@@ -1,4 +1,7 @@
-/** Which view is shown, and of what: it stands behind the # of the address, so that one can send it, and go back. */
+/**
+ * Client-side routing. The view, key and database are in the URL fragment, so links can be shared and the
+ * back button works.
+ */
 
 import { useEffect, useState } from 'preact/hooks';
 
@@ -8,7 +11,7 @@ export const VIEWS: readonly View[] = ['overview', 'ring', 'data', 'manage', 'tr
 
 export interface Route {
   readonly view: View;
-  /** A key, or its beginning. */
+  /** A key or key prefix. */
   readonly key: string;
   readonly db: number;
 }
@@ -23,7 +26,7 @@ export function routeOf(hash: string): Route {
   return { view, key: decoded(key), db: /^\d{1,2}$/.test(db) ? Number(db) : 0 };
 }
 
-/** Somebody may have typed it. */
+/** Tolerates malformed percent-encoding, because the URL may have been typed. */
 function decoded(text: string): string {
   try {
     return decodeURIComponent(text);

@@ -1,6 +1,7 @@
 /**
- * What guided tours are played on: the nodes of `dure dev`, each asked as a client beside it would, cut off and killed and
- * brought back. A deed ends when the others have noticed, so the next one meets what it expects.
+ * Drives the `dure dev` cluster for the guided tours: sends requests to individual nodes, and isolates, kills
+ * and revives them. Injecting a fault completes only when the other nodes have detected it, so each step
+ * starts from a known state.
  */
 
 import type { TopologyAnswer } from '../src/http/api/topology-json.ts';
@@ -11,13 +12,13 @@ import { placeOf } from './ring.ts';
 export type Treatment = 'kill' | 'freeze' | 'revive' | 'cut' | 'slow' | 'mend';
 export type Treat = (id: string, treatment: Treatment | 'add') => Promise<void>;
 
-/** What was answered; the words are as `redis-cli` shows it. */
+/** The outcome of a command. `text` is formatted as `redis-cli` would show it. */
 interface Answer {
   readonly result: 'ok' | 'refused' | 'unknown';
   readonly words: string;
 }
 
-/** As the results of a batch and of a transaction are (docs/reference/http.md). */
+/** One result of a batch or transaction (docs/reference/http.md). */
 interface SentAnswer {
   readonly status: number;
   readonly text?: string;
@@ -32,30 +33,36 @@ interface SentProblem {
   readonly retryable: boolean;
 }
 
-/** Of a request that is to succeed: a busy machine is no cut network. */
+/**
+ * Timeout of a request that is expected to succeed. It is long so that a busy machine is not mistaken for a
+ * network partition.
+ */
 const patientTimeout = '10s';
 const answerMs = 20_000;
-/** It takes a while until links are cut and nodes have started, more on a busy machine. */
+/** Upper bound on waiting. Detecting a network partition or starting a node can be slow on a busy machine. */
 const patienceMs = 120_000;
 const pauseMs = 300;
 
 export class Stage {
   readonly #treat: Treat;
-  /** All keys of a tour lie on the same nodes. */
+  /** A hash tag that places all keys of a tour on the same replicas. */
   #tag = '';
   partition = 0;
-  /** The node that the page came from, then the others that hold copies of the keys, then those that do not. */
+  /**
+   * Node ids in the order that tours refer to them: the node that served the page, the other replicas of the
+   * tour's keys, then the rest.
+   */
   cast: readonly string[] = [];
-  /** Who was killed, cut off or slowed down, and not brought back yet. */
+  /** The fault currently injected into each node. */
   readonly #amiss: Map<string, Treatment> = new Map();
-  /** What the last read saw of values that were written without knowing of each other. */
+  /** The ETag of the last read, used as the causal context of a `SEEN` write. */
   #seen = '';
 
   constructor(treat: Treat) {
     this.#treat = treat;
   }
 
-  /** Finds keys of which this node holds a copy, and who else does. */
+  /** Picks a hash tag for which this node is a replica, and orders the nodes accordingly. */
   async open(): Promise<void> {
     const [look, response] = [await this.look(), await ask('v1/topology?lists=true')];
     const topology = (await response.json()) as TopologyAnswer;
@@ -71,7 +78,7 @@ export class Stage {
     return (await (await ask('app/look')).json()) as PageLook;
   }
 
-  /** Does something to nodes, and waits until all have noticed. */
+  /** Injects or clears a fault on the given nodes, and waits until all nodes have detected the change. */
   async treat(treatment: Treatment, ids: readonly string[]): Promise<void> {
     for (const id of ids) {
       await this.#treat(id, treatment);
@@ -89,14 +96,14 @@ export class Stage {
     );
   }
 
-  /** Brings everybody back, for who leaves a tour half-way. */
+  /** Clears all faults, in case the user abandons a tour. */
   async close(): Promise<void> {
     for (const [id, treatment] of this.#amiss)
       await this.#treat(id, treatment === 'kill' ? 'revive' : 'mend');
     this.#amiss.clear();
   }
 
-  /** Takes nodes in until there are so many. */
+  /** Adds nodes until the cluster has `count`. */
   async grow(count: number): Promise<void> {
     const { nodes } = await this.look();
     for (let left = count - nodes.length; left > 0; left--) await this.#treat('', 'add');
@@ -106,7 +113,7 @@ export class Stage {
     await this.open();
   }
 
-  /** Looks until it is as wanted, or patience ends. */
+  /** Polls the cluster overview until the condition holds or the wait times out. */
   async wait(isWanted: (look: PageLook) => boolean): Promise<PageLook> {
     for (const end = Date.now() + patienceMs; ; ) {
       const look = await this.look().catch(() => undefined);
@@ -116,10 +123,12 @@ export class Stage {
   }
 
   /**
-   * Sends a command to a node until it is answered as wanted.
-   * @param words `SET key value`, with `NX` or `SEEN` (over what the last GET saw), `GET key`, `DEL key` or `INCR key`
-   * @param wanted how it is to end, or the answer itself; left out, the first answer is taken, after the usual timeout
-   * @returns a line of a terminal
+   * Sends a command to a node, retrying until it has the expected outcome or the wait times out.
+   * @param command `SET key value`, optionally with `NX` or `SEEN` (the context of the last GET); `GET key`;
+   *   `DEL key`; or `INCR key`
+   * @param expected the expected `result` or reply text. If omitted, the first reply is returned and the
+   *   default timeout applies.
+   * @returns a transcript line
    */
   async say(id: string, policy: string, words: string, wanted = ''): Promise<string> {
     for (const end = Date.now() + patienceMs; ; ) {

@@ -1,17 +1,21 @@
 /**
- * The guided tours: the experiments of docs/concepts/consistency.md, and what happens to a node that was away. Data, but for a few
- * steps that measure or wait for something of their own.
+ * The guided tours: the experiments of docs/concepts/consistency.md, and the recovery of a node that was
+ * unavailable. They are declarative, except for a few steps that measure latency or wait for a specific
+ * event.
  */
 
 import { durationWords } from '../src/base/words.ts';
 import type { PageLook } from '../src/main/process/cluster-overview.ts';
 import type { Stage, Treatment } from './stage.ts';
 
-/** Something that a step does. @returns what is to be shown of it; empty for nothing */
+/** One action of a step. @returns the output to display; empty for none */
 type Deed = (stage: Stage) => Promise<string>;
 
 export interface Step {
-  /** `{0}` is the node that the page came from,  and so on are the others. */
+  /**
+   * The description. `{0}` is replaced with the node that served the page, and `{1}` and higher with the
+   * others.
+   */
   readonly says: readonly [en: string, ko: string];
   readonly does: readonly Deed[];
 }
@@ -21,12 +25,17 @@ export interface Tour {
   readonly steps: readonly Step[];
 }
 
-/** Said to the node of this number. The rest as in `Stage.say`. */
+/**
+ * Returns an action that runs a command on the node with this index. See `TourCluster.run` for the other
+ * parameters.
+ */
 function at(node: number, policy: string, words: string, wanted: string): Deed {
   return (stage) => stage.say(stage.cast[node]!, policy, words, wanted);
 }
 
-/** Done to the nodes from the first number to before the second. */
+/**
+ * Returns an action that applies `fault` to the nodes with indices from `first` up to, but excluding, `end`.
+ */
 function treat(treatment: Treatment, first: number, end: number = first + 1): Deed {
   return async (stage) => {
     await stage.treat(treatment, stage.cast.slice(first, end));
@@ -36,10 +45,13 @@ function treat(treatment: Treatment, first: number, end: number = first + 1): De
 
 const cut = (first: number, end?: number): Deed => treat('cut', first, end);
 const mend = (first: number, end?: number): Deed => treat('mend', first, end);
-/** Answered when all three have it: what is there before something happens. */
+/** Waits for all three replicas. Used to set up the state before a fault. */
 const all = 'R=1 W=3 SLOPPY';
 const siblings = 'PA/EC SIBLINGS';
-/** What a node that is cut off says to a write, and the value that is left afterwards. */
+/**
+ * For each policy: the outcome of a write on the isolated node, and the value after the network partition
+ * heals.
+ */
 const underCut = [
   ['PA/EL', 'ok', '"bob"'],
   ['PA/EC', 'refused', '"ann"'],
@@ -48,9 +60,9 @@ const underCut = [
   ['PA/EL SIBLINGS', 'ok', '"bob" and "ann"'],
 ] as const;
 const repeats = 5;
-/** There and back over slow links. */
+/** Round-trip time over a slowed link. */
 const roundTripMs = 200;
-/** Requests until links are slow or cut. */
+/** Limit on the requests sent while waiting for a link fault to take effect. */
 const triesMax = 1000;
 
 async function timed(stage: Stage, policy: string, words: string): Promise<number> {
@@ -59,7 +71,7 @@ async function timed(stage: Stage, policy: string, words: string): Promise<numbe
   return performance.now() - began;
 }
 
-/** Times each preset. The median counts, so that one pause of the machine does not. */
+/** Measures the latency of each preset. Uses the median, so that a single stall does not skew the result. */
 const timePresets: Deed = async (stage) => {
   const median = async (policy: string, words: string): Promise<string> => {
     const times: number[] = [];
@@ -75,7 +87,7 @@ const timePresets: Deed = async (stage) => {
   return lines.join('\n');
 };
 
-/** It is told to slow down, and does so a moment later. */
+/** The delay is injected asynchronously, so send writes until one is slow. */
 const slowDown: Deed = async (stage) => {
   await stage.treat('slow', [stage.cast[0]!]);
   for (let left = triesMax; left > 0; left--) {
@@ -84,17 +96,20 @@ const slowDown: Deed = async (stage) => {
   return '';
 };
 
-/** A value of which nobody knows whether it was written, as `Stage.say` shows it. */
+/** The value of the write whose outcome was unknown, as `TourCluster.run` prints it. */
 let doubtful = '';
 
-/** Writes until a write has no answer: between the cut and the moment in which the node notices it. */
+/**
+ * Isolates a node and writes to it until a write ends with an unknown outcome. That happens only before the
+ * node detects the network partition.
+ */
 const writeIntoCut: Deed = async (stage) => {
   const id = stage.cast[1]!;
   let line = '';
   let noticed: Promise<void> | undefined;
   for (let attempt = 1; attempt <= triesMax && !line.includes('→ UNKNOWN'); attempt++) {
     if (line.includes('→ TRYAGAIN')) {
-      // It had noticed before it was asked.
+      // The node detected the network partition before the write arrived. Heal it and try again.
       await noticed;
       await stage.treat('mend', [id]);
       noticed = undefined;
@@ -107,7 +122,7 @@ const writeIntoCut: Deed = async (stage) => {
   return line;
 };
 
-/** Waits until a comparison has found the keys that a node lacks. */
+/** Waits until anti-entropy has found the keys that a node is missing. */
 const findMissed: Deed = async (stage) => {
   const found = ({ nodes }: PageLook): readonly string[] =>
     nodes.flatMap(({ id, own }) =>

@@ -1,6 +1,6 @@
 /**
- * Guided tours: the experiments of docs/concepts/consistency.md, step by step. Each step says what it does, does it to the running
- * cluster, and shows what came of it.
+ * The guided tours panel. It runs the experiments of docs/concepts/consistency.md step by step on the live
+ * cluster, and shows each step's description and output.
  */
 
 import { html } from 'htm/preact';
@@ -11,7 +11,7 @@ import { Stage, type Treat } from './stage.ts';
 import { type Step, TOURS, type Tour } from './tour-list.ts';
 import type { Language, Say } from './words.ts';
 
-/** A majority must go on when one node is away. */
+/** A majority must remain when one node is unavailable. */
 const nodesMin = 3;
 
 interface ToursProps {
@@ -24,9 +24,9 @@ interface ToursProps {
 export function Tours({ look, treat, language, say }: ToursProps): VNode {
   const [tour, setTour] = useState<Tour | undefined>(undefined);
   const [stage, setStage] = useState<Stage | undefined>(undefined);
-  /** What the steps so far have shown. */
+  /** Output of the completed steps. */
   const [seen, setSeen] = useState<readonly string[]>([]);
-  /** What the step under way has shown. */
+  /** Output so far of the running step. */
   const [soFar, setSoFar] = useState('');
   const [isBusy, setBusy] = useState(false);
   const at = language === 'ko' ? 1 : 0;

@@ -1,6 +1,7 @@
 /**
- * How two replicas found out which keys differ: the hash tree of a partition, as far as it was compared. Of each node
- * whose hashes differ the children are compared, down to buckets of keys.
+ * Draws how anti-entropy found the keys that differ between two replicas: the part of a partition's Merkle
+ * tree that was compared. The comparison descends into each node whose hashes differ, down to buckets of
+ * keys.
  */
 
 import { html } from 'htm/preact';
@@ -10,12 +11,12 @@ import type { PageLook } from '../src/main/process/cluster-overview.ts';
 import type { Say } from './words.ts';
 
 const treesShown = 2;
-/** So many differing nodes of a level are told at most: there may be more. */
+/** The status reports at most this many differing nodes per level; there may be more. */
 const toldMax = 16;
 
 type Told = NonNullable<PageLook['nodes'][number]['own']>['descents'][number];
 
-/** A node of the tree that was compared. */
+/** A Merkle tree node that was compared. */
 interface Hash {
   readonly x: number;
   readonly differs: boolean;
@@ -26,7 +27,7 @@ const width = 340;
 const rowHeight = 38;
 const side = 14;
 
-/** The nodes that were compared, level by level from the root, each with its place in the drawing. */
+/** Returns the compared nodes level by level from the root, each with its position in the drawing. */
 function levelsOf({ levels }: Told): readonly (readonly Hash[])[] {
   let above = { count: 1, xs: new Map([[0, width / 2]]) };
   const rows: Hash[][] = [[{ x: width / 2, differs: true, parentX: width / 2 }]];

@@ -1,6 +1,7 @@
 /**
- * For `dure dev`: kills, freezes, cuts off, slows down and brings back nodes by a click, under a load that this page makes, and shows how many copies
- * writes still reach and how much the others keep for who is away.
+ * The fault injection view, available only under `dure dev`. It kills, freezes, isolates, slows down and
+ * revives nodes while the page generates load. It shows how many replicas writes still reach, and how many
+ * hints are pending.
  */
 
 import { html } from 'htm/preact';
@@ -20,22 +21,22 @@ import type { Say } from './words.ts';
 const requestsMax = 480;
 const beatMs = 250;
 const beatsShown = 12;
-/** Answers that are waited for at a time: a slow cluster is not asked for more and more. */
+/** Limit on in-flight batches, so that load does not pile up on a slow cluster. */
 const waitingMax = 6;
 const keys = 1000;
 
-/** Nodes that were cut off or slowed down from here. */
+/** Nodes that this page has isolated or slowed down. */
 const amiss = new Set<string>();
 
-/** How requests went, a second, over the last three seconds. */
+/** Request counts of one batch, or their rates per second over the last three seconds. */
 interface Outcome {
   readonly done: number;
   readonly failed: number;
-  /** How long a request took, milliseconds: the median. */
+  /** Latency in milliseconds; the median if there are several batches. */
   readonly tookMs: number;
 }
 
-/** Half of the load is writes, half reads. @param rate requests a second */
+/** Generates a load of half writes and half reads. @param rate requests per second */
 function useLoad(rate: number): Outcome {
   const [beats, setBeats] = useState<readonly Outcome[]>([]);
   useEffect(() => {
@@ -81,7 +82,7 @@ async function send(count: number): Promise<Pick<Outcome, 'done' | 'failed'>> {
   const response = await ask('v1/batch', { method: 'POST', headers, body: JSON.stringify({ operations }) });
   if (!response.ok) return { done: 0, failed: count };
   const { results } = (await response.json()) as { results: readonly { status: number }[] };
-  // That a key is not there is an answer.
+  // A missing key is not a failure.
   const failed = results.filter(({ status }) => status >= 400 && status !== 404).length;
   return { done: count - failed, failed };
 }
@@ -103,7 +104,7 @@ export function Trial(props: ViewProps): VNode {
     const button = (treatment: Treatment): VNode =>
       html`<button key=${treatment} onClick=${() => treat(id, treatment)}>${say(treatment === 'slow' ? 'slowDown' : treatment)}</button>`;
     if (own === undefined) return html`<p class="buttons">${button('revive')}</p>`;
-    // The page came from this one.
+    // Do not offer to kill or freeze the node that serves this page.
     const ends = id === look.node ? [] : [button('kill'), button('freeze')];
     const links = amiss.has(id) || others.down > 0 ? [button('mend')] : [button('cut'), button('slow')];
     return html`<p class="buttons">${ends} ${links}</p>`;
@@ -134,7 +135,10 @@ export function Trial(props: ViewProps): VNode {
     <${Verdict} ...${props} />`;
 }
 
-/** Which share of the keys has how many of its nodes there: so many copies a write reaches at once. */
+/**
+ * Shows the share of keys by their number of available replicas, which is how many a write reaches
+ * immediately.
+ */
 function Reach({ look, history, say }: ViewProps & { readonly say: Say }): VNode | null {
   const topology = useTopology({ look, history });
   if (topology === undefined) return null;

@@ -1,8 +1,8 @@
-/** What the page says, in English and Korean. The browser's language decides until somebody chooses. */
+/** The page's messages in English and Korean. The browser's language applies until the user chooses one. */
 
 export type Language = 'en' | 'ko';
 
-/** `{0}` stands for what is put in. */
+/** `{0}`, `{1}` and so on are placeholders for arguments. */
 const words = {
   language: ['한국어', 'English'],
   overview: ['Overview', '현황'],
@@ -255,7 +255,7 @@ const words = {
 } satisfies Readonly<Record<string, readonly [en: string, ko: string]>>;
 
 export type Word = keyof typeof words;
-/** Says a word of the page, with what belongs into it. */
+/** Returns a message in the current language, with its placeholders filled in. */
 export type Say = (word: Word, ...parts: readonly (string | number)[]) => string;
 
 export function sayIn(language: Language): Say {
@@ -263,7 +263,7 @@ export function sayIn(language: Language): Say {
     words[word][language === 'ko' ? 1 : 0].replace(/\{(\d)\}/g, (_, index) => String(parts[Number(index)]));
 }
 
-/** What is remembered of choices; a browser may forbid to keep anything. */
+/** Reads a preference from local storage, which the browser may have disabled. */
 export function remembered(name: string): string | null {
   try {
     return localStorage.getItem(name);
@@ -276,7 +276,7 @@ export function remember(name: string, value: string): void {
   try {
     localStorage.setItem(name, value);
   } catch {
-    // Then it is asked again.
+    // Storage is disabled, so the preference lasts only until the page is reloaded.
   }
 }
 

@@ -1,7 +1,9 @@
 /**
- * `GET /v1/activity`: what clients do at this node now, for the page at `/`. It names keys and shows commands of all users,
- * so it is for administrators: those who may list the policies, which needs the same rights as SLOWLOG.
- * Asking for it is what makes the node count (`src/commands/monitoring/activity.ts`).
+ * `GET /v1/activity`: current client activity on this node, for the status page. The response includes keys
+ * and commands of all users, so it requires an administrator: a user who may list policies, which takes the
+ * same permissions as SLOWLOG.
+ *
+ * The node samples activity only while this route is polled (`src/commands/monitoring/activity.ts`).
  */
 
 import type { FastifyInstance } from 'fastify';
@@ -12,25 +14,25 @@ import type { NodeApi } from '../../node/api/api.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
 import type { Reception } from './authentication.ts';
 
-/** What is taken of the dispatcher of commands. */
+/** The parts of the command dispatcher that this route reads. */
 export interface ActivitySources {
   readonly statistics: Statistics;
   readonly table: CommandLookup;
 }
 
-/** A command since the start, and how long it took lately. */
+/** A command's counters since startup, and its recent latency. */
 export interface CommandActivity {
   readonly name: string;
   readonly calls: number;
   readonly failed: number;
-  /** Null if it was not called in the last seconds. */
+  /** Null if the command was not called in the last few seconds. */
   readonly p50Ms: number | null;
   readonly p99Ms: number | null;
 }
 
-/** A key that is asked for often, and how often a second. */
+/** A hot key, with its reads and writes per second. */
 export interface KeyActivity {
-  /** As text; bytes that are no UTF-8 are replaced. */
+  /** Decoded as UTF-8, with invalid bytes replaced. */
   readonly key: string;
   readonly db: number;
   readonly reads: number;
@@ -38,7 +40,7 @@ export interface KeyActivity {
 }
 
 export interface SlowCommand {
-  /** When it was answered, seconds since 1970. */
+  /** Unix time of the reply, in seconds. */
   readonly at: number;
   readonly milliseconds: number;
   readonly command: string;
@@ -52,30 +54,29 @@ export interface LargeCommand extends Omit<SlowCommand, 'milliseconds'> {
 
 export interface ActivityAnswer {
   readonly node: string;
-  /** Of a clock that is never set, milliseconds: what is counted since the start becomes a rate by it. */
+  /** Monotonic time in milliseconds, for converting the counters into rates. */
   readonly clockMs: number;
-  /** Requests that this node coordinated since its start, by whatever door they came. */
+  /** Requests that this node coordinated since startup, from all listeners. */
   readonly reads: number;
   readonly writes: number;
-  /** Of these, those that failed: no quorum, too late, too much to do. */
+  /** Requests that failed for lack of a quorum, by timeout, or because of overload. */
   readonly failures: number;
   readonly evictions: number;
   readonly memoryBytes: number;
-  /** Processor time since the start. */
+  /** CPU time since startup. */
   readonly processorMs: number;
   readonly commands: readonly CommandActivity[];
   readonly keys: readonly KeyActivity[];
-  /** The last first. */
+  /** Newest first. */
   readonly slow: readonly SlowCommand[];
-  /** The largest first; left out by an older node. */
+  /** Largest first. Nodes of older releases omit it. */
   readonly large?: readonly LargeCommand[];
-  /** Who asked for the latest change of members, if they asked this node. */
+  /** The user who requested the latest membership change, if this node received that request. */
   readonly changeAskedBy?: { readonly user: string; readonly from: string };
 }
 
 const slowShown = 10;
 
-/** Adds the route. */
 export function addActivity(
   app: FastifyInstance,
   node: NodeApi,
@@ -136,13 +137,16 @@ function textOf(key: ByteString): string {
   return utf8Text(bytesOf(key));
 }
 
-/** An entry of SLOWLOG or COMMANDLOG: see `src/commands/monitoring/slow-log.ts`. */
+/** Parses a SLOWLOG or COMMANDLOG entry (`src/commands/monitoring/slow-log.ts`). */
 function loggedCommand(shown: unknown): Omit<SlowCommand, 'milliseconds'> & { readonly amount: number } {
   const [, at, amount, words, client] = shown as [number, number, number, Uint8Array[], string];
   return { at, amount, command: words.map(utf8Text).join(' '), client };
 }
 
-/** Of the large requests and replies each key is shown once: it stands behind the name of the command. */
+/**
+ * Returns the largest logged requests and replies, one per key. The key is taken to be the command's first
+ * argument.
+ */
 function largest({ largeRequests, largeReplies }: Statistics, table: CommandLookup): readonly LargeCommand[] {
   const all = [largeRequests, largeReplies]
     .flatMap((log) => log.last(log.length).map(loggedCommand))

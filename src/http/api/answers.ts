@@ -1,6 +1,6 @@
 /**
- * Answers that hold values, as JSON text. A stored value that is JSON is put in letter by letter: taking it apart
- * and writing it again would round its long numbers.
+ * Builds the JSON text of responses that contain values. A stored JSON value is embedded verbatim, because
+ * parsing and serializing it again would round large numbers.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -11,14 +11,14 @@ import { base64Of, keyJson } from './key.ts';
 import type { Kind } from './media.ts';
 import { Problem } from './problem.ts';
 
-/** Members of an object: names and JSON texts. */
+/** The members of a JSON object, as names and serialized values. */
 export type Fields = readonly (readonly [name: string, json: string])[];
 
 export function objectText(fields: Fields): string {
   return `{${fields.map(([name, json]) => `${JSON.stringify(name)}:${json}`).join(',')}}`;
 }
 
-/** A wall time as people and programs read it. */
+/** Formats a Unix time in milliseconds as ISO 8601. */
 export function momentOf(ms: number): string {
   return new Date(ms).toISOString();
 }
@@ -28,8 +28,8 @@ export function keyFields(key: ByteString): Fields {
 }
 
 /**
- * A value inside of JSON.
- * @param as what was asked for; left out, JSON if it is that, else base64
+ * Returns the JSON fields for a value and its write and expiry times.
+ * @param as the requested representation; by default JSON if the value is valid JSON, otherwise base64
  * @throws Problem `not-acceptable`
  */
 export function valueFields({ value, time, expireAt }: Version, as: Kind | undefined): Fields {
@@ -40,7 +40,7 @@ export function valueFields({ value, time, expireAt }: Version, as: Kind | undef
   ];
 }
 
-/** Its bytes alone. @throws Problem `not-acceptable` */
+/** Returns the `value`, `text` or `base64` field for a value. @throws Problem `not-acceptable` */
 export function valueField(value: Uint8Array, as: Kind | undefined): readonly [string, string] {
   if (as === 'text') {
     const text = textOf(value);
@@ -53,7 +53,10 @@ export function valueField(value: Uint8Array, as: Kind | undefined): readonly [s
   return ['base64', JSON.stringify(base64Of(value))];
 }
 
-/** All siblings: the list. One of another kind than asked for is shown as it is: none may be hidden. */
+/**
+ * Serializes all siblings as an array. A sibling that does not fit the requested representation uses the
+ * default one, so that none is omitted.
+ */
 export function siblingsText(versions: readonly Version[], as: Kind | undefined): string {
   const texts = versions.map((version) => {
     try {
@@ -66,7 +69,7 @@ export function siblingsText(versions: readonly Version[], as: Kind | undefined)
   return `[${texts.join(',')}]`;
 }
 
-/** The body of a 300. */
+/** Returns the body of a 300 response. */
 export function siblingsBody(key: ByteString, { versions, context }: Versions, as: Kind | undefined): string {
   return objectText([
     ...keyFields(key),
