@@ -1,52 +1,56 @@
 /**
- * What arrives on a connection and is no request: not HTTP, too large, too slow. It is answered with a problem as
- * far as that can be, and the connection is closed.
+ * Handles input that is not a valid request: malformed HTTP, oversized headers, or a request that arrives too
+ * slowly. The client receives a problem response if possible, and the connection is closed.
  *
- * Requests of one connection are answered in the order they came in. If what follows a write is nonsense, its 400 must
- * not be sent first: the client would take it for the answer to its write, "nothing was done". So it waits until the
- * requests before it are answered.
+ * Responses on a connection must be sent in request order. If malformed input follows a pipelined write, a
+ * 400 sent first would be read as that write's response, "nothing was done". So the error waits until the
+ * earlier requests have been answered.
  */
 
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { PROBLEM_TYPE, Problem, type ProblemCode, problemBody, problemHeaders } from './api/problem.ts';
 
-/** A refused connection is read from for so long, milliseconds: closed at once, it would lose its last answer. */
+/**
+ * How long a rejected connection stays open, in milliseconds. Closing it immediately could discard the last
+ * response.
+ */
 const lingerMs = 1000;
 
 interface Connection {
-  /** Those whose answers are not sent yet. */
+  /** Requests whose responses are not complete. */
   readonly requests: Set<IncomingMessage>;
-  /** What came behind them. */
+  /** The error in the input that followed those requests. */
   broken: Error | undefined;
 }
 
 export interface BrokenInputLimits {
-  /** Address and headers of a request, bytes. */
+  /** Limit on a request's URL and headers, in bytes. */
   readonly headerBytesMax: number;
-  /** A request must have arrived within this, milliseconds. */
+  /** Time allowed for receiving a request, in milliseconds. */
   readonly arrivalMsMax: number;
 }
 
-/** An error with the code that Node.js or its parser gave it. */
+/** An error with a code from Node.js or its HTTP parser. */
 type ParserError = Error & { readonly code?: string };
 
 export class BrokenInput {
   readonly #limits: BrokenInputLimits;
   readonly #connections: WeakMap<Duplex, Connection> = new WeakMap();
-  /** Connections that were answered for the last time. */
+  /** Connections that have been sent their final response. */
   readonly #ended: WeakSet<Duplex> = new WeakSet();
 
   constructor(limits: BrokenInputLimits) {
     this.#limits = limits;
   }
 
-  /** Takes care of what the server itself would answer without a word. */
+  /** Handles `Expect` and `CONNECT`, which Node.js would otherwise handle without a problem response. */
   attach(server: Server): void {
-    // A server may leave what it does not know of `Expect` alone (RFC 9110, 10.1.1).
+    // A server may ignore an unknown `Expect` value (RFC 9110, 10.1.1).
     server.on('checkExpectation', (request, response) => server.emit('request', request, response));
     server.on('checkContinue', (request, response) => {
-      // Node.js would send the "100 Continue" of a request in a queue between the headers and the body of its answer.
+      // For a pipelined request, Node.js would send "100 Continue" between the headers and the body of its
+      // response.
       if (!this.#isAnswering(request.socket)) response.writeContinue();
       server.emit('request', request, response);
     });
@@ -61,7 +65,7 @@ export class BrokenInput {
     return (this.#connections.get(socket)?.requests.size ?? 0) > 0;
   }
 
-  /** Notes a request whose headers have arrived. */
+  /** Tracks a request whose headers have arrived. */
   begin(request: IncomingMessage, response: ServerResponse): void {
     const { socket } = request;
     let connection = this.#connections.get(socket);
@@ -77,16 +81,16 @@ export class BrokenInput {
     });
   }
 
-  /** Answers what the parser could not read, or what did not come in time, and closes. */
+  /** Responds to a parse error or request timeout, and closes the connection. */
   refuse(error: ParserError, socket: Duplex): void {
-    // What the client sends on is more of the same.
+    // Ignore further errors after the final response.
     if (this.#ended.has(socket)) return;
     if (error.code === 'ECONNRESET' || !socket.writable) {
       socket.destroy();
       return;
     }
     const connection = this.#connections.get(socket);
-    // One that has not arrived as a whole is what is broken: nothing was done about it.
+    // Wait only for complete requests. An incomplete one caused the error and was never executed.
     if (connection !== undefined && [...connection.requests].some(({ complete }) => complete)) {
       connection.broken ??= error;
       return;
@@ -111,7 +115,10 @@ export class BrokenInput {
     return new Problem(kind, words, 'fail');
   }
 
-  /** Sends an answer without the help of the server, which knows of no request, and closes. */
+  /**
+   * Writes a response directly to the socket, because the server has no request object for it, and closes the
+   * connection.
+   */
   #end(socket: Duplex, problem: Problem): void {
     this.#ended.add(socket);
     const timer = setTimeout(() => socket.destroy(), lingerMs).unref();

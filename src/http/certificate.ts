@@ -1,6 +1,6 @@
 /**
- * What is told of the certificates that clients and other nodes are shown: before they or their issuers expire, and when new ones
- * cannot be used.
+ * Adds certificate problems to a node's status: a client-facing or peer certificate, or one of its issuers,
+ * is about to expire; new certificate files cannot be used; or a peer is unverified.
  */
 
 import type { NodeStatus, StatusReason } from '../node/api/status.ts';
@@ -17,19 +17,19 @@ export interface ValidityView {
   readonly isEssential: boolean;
 }
 
-/** `Certificates` has it. */
+/** Implemented by `Certificates`. */
 export interface CertificateView {
   readonly now: { readonly expiresAt: number; readonly validities?: readonly ValidityView[] };
-  /** Why the files as they are now are not used; empty if they are. */
+  /** Why the current files were rejected; empty if they are in use. */
   readonly problem: string;
 }
 
-/** Of TLS between nodes. */
+/** The state of peer TLS. */
 export interface PeerCertificateView extends PeerTlsView {
   readonly certificates: CertificateView;
-  /** The cluster makes and renews it by itself. */
+  /** True if the cluster's own CA issues and renews the certificate. */
   readonly isOwn: boolean;
-  /** Peers that cannot prove who they are and are taken all the same, and why. */
+  /** Peers that were accepted without a valid certificate, each with the reason. */
   readonly unproven: ReadonlyMap<string, string>;
 }
 
@@ -40,18 +40,18 @@ const units = [
   ['minutes', 60_000],
 ] as const;
 
-/** A view that gives only its expiry stands for one certificate with a long lifetime. */
+/** A view that has only an expiry time is treated as a single long-lived certificate. */
 function validitiesOf({ now: { expiresAt, validities } }: CertificateView): readonly ValidityView[] {
   const warnsAt = expiresAt - 21 * dayMs;
   return validities ?? [{ role: 'leaf', subject: '', file: '', expiresAt, warnsAt, isEssential: true }];
 }
 
-/** When the status begins to warn of an expiry, wall milliseconds. */
+/** Returns the Unix time in milliseconds at which the status starts to warn of an expiry. */
 export function warningTimeOf(view: CertificateView): number {
   return Math.min(...validitiesOf(view).map(({ warnsAt }) => warnsAt));
 }
 
-/** Whom a certificate is for. */
+/** The message fragments for client-facing or peer certificates. */
 interface Use {
   readonly whom: string;
   readonly meaning: string;
@@ -70,7 +70,7 @@ const ofPeers: Use = {
   renewal: byHand,
 };
 
-/** The status of a node with what is amiss with its certificates. */
+/** Returns the status with a reason added for each certificate problem. */
 export function withCertificates(
   status: NodeStatus,
   {
@@ -134,7 +134,7 @@ function reasonsOf(subject: string, view: CertificateView, use: Use): StatusReas
   const { problem } = view;
   const { whom } = use;
   const due = validitiesOf(view).filter(({ warnsAt }) => warnsAt <= Date.now());
-  // A leaf that was cut short to its issuer's expiry cannot be renewed: the issuer is reported instead.
+  // A leaf whose lifetime was capped at its issuer's expiry cannot be renewed, so report the issuer instead.
   const endsWithIssuer = ({ expiresAt }: ValidityView): boolean =>
     due.some((each) => each.role !== 'leaf' && each.isEssential && each.expiresAt === expiresAt);
   const found = due

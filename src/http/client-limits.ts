@@ -1,9 +1,14 @@
-/** Adds to the status of a node the limits at which its Redis listener refuses clients. */
+/**
+ * Adds a reason to a node's status when its Redis listener is rejecting connections or commands at a limit.
+ */
 
 import type { NodeStatus, StatusReason } from '../node/api/status.ts';
 import { REFUSED_RECENTLY_MS, verdictOf } from '../node/api/verdict.ts';
 
-/** When the listener last refused something, by `performance.now()`. `ServerStatistics` has it. */
+/**
+ * When the listener last rejected a connection or command, by `performance.now()`. Implemented by
+ * `ServerStatistics`.
+ */
 export interface RefusalTimes {
   readonly connectionRejectedAt?: number;
   readonly commandRefusedAt?: number;

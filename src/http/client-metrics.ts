@@ -1,4 +1,4 @@
-/** What clients are told without asking (messages, and which of the values they keep are old) as metrics: data only. */
+/** Metric definitions for publish/subscribe and client-side caching. `metrics.ts` registers them. */
 
 import type { PubSubFigures } from '../node/api/pubsub.ts';
 import type { TrackingFigures } from '../node/api/tracking.ts';

@@ -1,22 +1,22 @@
 /**
- * How busy the event loop is, and how late its timers run.
+ * Measures event-loop utilization and lag.
  *
- * Both are figures of an interval. An interval ends when somebody looks, but not before it is a second long: of the
- * next millisecond nobody can say anything (a look that follows another at once would read "no delay, and busy all the
- * time"), and two who look in turn must not take each other's figures away. Until then the figures are those of the
- * interval before.
+ * Both are measured over an interval, which ends at the first read after it is one second old. A shorter
+ * interval would be meaningless (a read right after another would report no lag and full utilization), and
+ * two scrapers would reset each other's measurements. Until the interval ends, reads return the previous
+ * one's values.
  */
 
 import { type EventLoopUtilization, monitorEventLoopDelay } from 'node:perf_hooks';
 
 export interface EventLoopFigures {
-  /** Share of the time it was busy, 0 to 1. */
+  /** Fraction of the time that the loop was busy, from 0 to 1. */
   readonly utilization: number;
   /** How late timers ran. */
   readonly lag: Lag;
 }
 
-/** Seconds. */
+/** All values are in seconds. */
 export interface Lag {
   readonly min: number;
   readonly max: number;
@@ -28,10 +28,10 @@ export interface Lag {
 }
 
 const intervalMinMs = 1000;
-/** Each sample wakes the process up, an idle one too. */
+/** Coarse, because each sample wakes the process even when it is idle. */
 const resolutionMs = 50;
 
-/** `close` must be called in the end. */
+/** Call `close` to stop sampling. */
 export class EventLoopWatch {
   readonly #delay: ReturnType<typeof monitorEventLoopDelay>;
   #utilization: EventLoopUtilization;
@@ -45,10 +45,10 @@ export class EventLoopWatch {
     this.#beganAt = performance.now();
   }
 
-  /** Undefined during the first second. */
+  /** Returns the statistics of the last complete interval, or undefined during the first second. */
   look(): EventLoopFigures | undefined {
     const now = performance.now();
-    // Without a single sample the loop was blocked all the time: the timer that takes them is late itself.
+    // Without samples, the loop was blocked throughout and the sampling timer has not run yet.
     if (now - this.#beganAt < intervalMinMs || this.#delay.count === 0) return this.#figures;
     const utilization = performance.eventLoopUtilization();
     this.#figures = {
@@ -74,7 +74,7 @@ export class EventLoopWatch {
   }
 }
 
-/** What is measured is the time between two runs of a timer, nanoseconds. */
+/** Converts the measured time between two timer runs, in nanoseconds, into lag in seconds. */
 function lateBy(nanoseconds: number): number {
   return Math.max(0, nanoseconds / 1e9 - resolutionMs / 1000);
 }

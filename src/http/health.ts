@@ -1,11 +1,11 @@
 /**
- * Health: whether the node should be sent requests, and if not, why.
+ * Liveness and readiness.
  *
- * *Live* means that the process answers at all; a supervisor restarts what is not. *Ready* means that it
- * can serve: it has started, its storage works, its clock allows writes, and it reaches enough replicas for a quorum. A node that
- * misses a quorum for some partitions is still ready, since it serves the others and no other node would
- * do better; one that has a quorum for none is not. A node at a limit (load, connections, disk space) stays ready and names the
- * problem: moving its clients would take the next node to the same limit.
+ * *Live* means that the process responds; a supervisor restarts it otherwise. *Ready* means that the node can
+ * serve requests: it has started, its storage works, its clock allows writes, and it reaches a quorum for at
+ * least one partition. A node that lacks a quorum for only some partitions stays ready, because it serves the
+ * rest and no other node would do better. A node at a limit (load, connections, disk space) stays ready and
+ * reports the problem, because moving its clients would push the next node to the same limit.
  */
 
 import type { NodeApi } from '../node/api/api.ts';
@@ -14,7 +14,7 @@ import { partitionsWithoutQuorum } from '../node/status/reach.ts';
 
 export interface Readiness {
   readonly ready: boolean;
-  /** What is wrong, in words; empty when nothing is. */
+  /** Descriptions of the current problems, if any. */
   readonly problems: readonly string[];
   readonly membersLive: number;
   readonly members: number;
@@ -23,10 +23,10 @@ export interface Readiness {
   readonly partitionsWithoutQuorum: number;
 }
 
-/** The node refuses every write for these reasons, and other nodes may not. */
+/** These reasons make the node reject every write, while other nodes may still accept them. */
 const notReadyCodes: readonly ReasonCode[] = ['storage-failed', 'clock-doubted', 'clock-set-back'];
 
-/** @param fault why the node cannot serve, as far as the process knows (starting, storage lost). */
+/** @param fault why the process cannot serve, such as that it is starting or has lost its storage */
 export function readinessOf(node: NodeApi, fault: string | undefined, { reasons }: NodeStatus): Readiness {
   const members = node.members();
   const membersLive = members.filter(({ live }) => live).length;
@@ -41,7 +41,7 @@ export function readinessOf(node: NodeApi, fault: string | undefined, { reasons 
   }
   for (const { code, what } of reasons) {
     if (code === 'quorum-lost' || !REFUSAL_CODES.includes(code)) continue;
-    // Health needs no login, and the text of this reason names keys.
+    // Health checks need no login, and this reason's text contains key names.
     problems.push(
       code === 'siblings-full' ? 'writes are rejected for keys that have too many siblings' : what,
     );

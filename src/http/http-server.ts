@@ -1,21 +1,22 @@
 /**
- * The HTTP server: the data API for programs (`api/`), health for supervisors, metrics for Prometheus, members for
- * people. It listens on loopback unless told otherwise.
+ * The HTTP server: the data API (`api/`), health checks, Prometheus metrics and the status page. It listens
+ * on loopback by default.
  *
- * | Path            | Answer                                                                        |
- * |-----------------|-------------------------------------------------------------------------------|
- * | `/`             | the page for people (`page/`), with its files and figures below `/app/`       |
- * | `/health/live`  | 200 while the process answers                                                 |
- * | `/health/ready` | 200 if the node can serve, else 503, with the reasons                         |
- * | `/metrics`      | counters and gauges, Prometheus text format                                   |
- * | `/members`      | the members as this node sees them                                            |
- * | `/status`       | everything an operator asks of the node, judged; `dure status` shows it       |
- * | `POST /repair`  | compares replicas and exchanges what differs; `dure repair` shows how far     |
- * | `/v1/topology`, `/v1/nodes` | who the members are and what they own; changes of that            |
- * | `/v1/…`         | the data API, unless switched off                                             |
- * | `/openapi.json` | the data API as an OpenAPI document                                           |
+ * | Path                        | Response                                                        |
+ * |-----------------------------|-----------------------------------------------------------------|
+ * | `/`                         | the status page (`page/`); its files and data are under `/app/` |
+ * | `/health/live`              | 200 while the process responds                                  |
+ * | `/health/ready`             | 200 if the node can serve, otherwise 503 with the reasons       |
+ * | `/metrics`                  | metrics in the Prometheus text format                           |
+ * | `/members`                  | the members as seen by this node                                |
+ * | `/status`                   | the node's status and health verdict, used by `dure status`     |
+ * | `POST /repair`              | runs anti-entropy and streams progress, used by `dure repair`   |
+ * | `/v1/topology`, `/v1/nodes` | membership and partition ownership, and changes to them         |
+ * | `/v1/…`                     | the data API, unless disabled                                   |
+ * | `/openapi.json`             | the OpenAPI document of the data API                            |
  *
- * What supervisors and Prometheus ask is answered under any host name; the rest is guarded (`api/guard.ts`).
+ * Health checks and metrics are served under any host name. All other routes check Host and Origin
+ * (`api/guard.ts`).
  */
 
 import type { Socket } from 'node:net';
@@ -53,16 +54,16 @@ import { FLAG, listSchema, NUMBER, objectSchema, TEXT, WHOLE } from './schema.ts
 import { STATUS_SCHEMA } from './status.ts';
 
 export interface HttpServerOptions {
-  /** 127.0.0.1 if left out. */
+  /** Defaults to 127.0.0.1. */
   readonly host?: string;
   /** 0 for any free port. */
   readonly port: number;
-  /** The data API is served; true if left out. */
+  /** Whether to serve the data API. Defaults to true. */
   readonly api?: boolean;
-  /** See `GuardOptions`; none if left out. */
+  /** See `GuardOptions`. Both lists default to empty. */
   readonly hosts?: readonly string[];
   readonly origins?: readonly string[];
-  /** By whom users are known; if left out everybody may do everything. */
+  /** Provides the users and their permissions. If omitted, access control is disabled. */
   readonly commands?: Commands | undefined;
   /** See `RespServerOptions.tls`. */
   readonly tls?: ((serve: (socket: Socket) => void) => (socket: Socket) => void) | undefined;
@@ -71,45 +72,51 @@ export interface HttpServerOptions {
   /** See `PEER_ADDRESS_HEADER`. */
   readonly peerAddress?: string | undefined;
   readonly limits?: Partial<DataApiLimits>;
-  /** A request must have arrived within this, milliseconds; 10,000 if left out. */
+  /** Time allowed for receiving a request, in milliseconds. Defaults to 10,000. */
   readonly arrivalMsMax?: number;
-  /** A connection without a request is kept open for so long, milliseconds; `KEEP_ALIVE_MS_DEFAULT` if left out. */
+  /** Idle timeout of a keep-alive connection, in milliseconds. Defaults to `KEEP_ALIVE_MS_DEFAULT`. */
   readonly keepAliveMs?: number;
-  /** Connections at a time; 1024 if left out. */
+  /** Limit on open connections. Defaults to 1024. */
   readonly connectionsMax?: number;
 }
 
 export interface HttpSources extends MetricsSources {
-  /** Dure's own version. */
+  /** The Dure version. */
   readonly version: string;
   /** See `NodeProcess.drain`. */
   drain(graceMs: number): Promise<number>;
-  /** What the page shows (`src/main/process/cluster-overview.ts`); left out, there is no page. */
+  /**
+   * Returns the status page's data (`src/main/process/cluster-overview.ts`). If omitted, the page is not
+   * served.
+   */
   readonly look?: (authorization: string | undefined) => Promise<object>;
-  /** Kills and revives nodes; left out, nobody can from here. */
+  /** Injects faults into nodes. If omitted, the fault injection routes are not served. */
   readonly treat?: Treat | undefined;
-  /** What Redis clients do. */
+  /** Source of Redis client activity. */
   readonly activity?: ActivitySources;
 }
 
 const bodyBytesMax = 16 * 1024;
-/** A key stands in the address, and a causal context in a header. */
+/** Large enough for a key in the URL and a causal context in a header. */
 const headerBytesMax = 32 * 1024;
 const arrivalMsMaxDefault = 10_000;
-/** `close` waits so long for the answers of what is under way, milliseconds. */
+/** How long `close` waits for in-flight requests, in milliseconds. */
 const closeWaitMs = 1000;
 const closePollMs = 20;
-/** A connection on which nothing moves is closed: not before the longest request is answered. */
+/**
+ * Socket inactivity timeout. It exceeds the longest request timeout, so it never interrupts a pending
+ * request.
+ */
 const silenceMsMax = TIMEOUT_MS_MAX + 5_000;
 /**
- * More are closed at once. There are more of these than requests that may be under way, so that it is a 503 which
- * tells a client that there are too many, and supervisors are still heard.
+ * Further connections are closed immediately. The limit is above that on in-flight requests, so that an
+ * overloaded node still responds with 503 and serves health checks.
  */
 const connectionsMaxDefault = 1024;
-/** From this share of them on, a new one closes those that wait for a request. */
+/** Above this fraction of the connection limit, each new connection closes the idle ones. */
 const crowdedShare = 0.75;
 
-/** Routes for whoever can reach the port, under any host name. */
+/** Routes that skip the Host and Origin checks. */
 const openRoutes: ReadonlySet<string> = new Set(['/health/live', '/health/ready', '/metrics']);
 
 const liveSchema = objectSchema({ live: FLAG, node: TEXT, version: TEXT });
@@ -173,9 +180,9 @@ export class HttpServer {
       http: {
         maxHeaderSize: headerBytesMax,
         headersTimeout: arrivalMsMax,
-        // Node.js looks for what is late so often.
+        // How often Node.js checks for request timeouts.
         connectionsCheckingInterval: Math.ceil(arrivalMsMax / 10),
-        // `#checkSite` misses it in words.
+        // `#addRequestChecks` rejects a missing `Host` with a problem response instead.
         requireHostHeader: false,
       },
       rewriteUrl: ({ url = '/' }) => rewriteKeyUrl(url),
@@ -186,7 +193,8 @@ export class HttpServer {
     });
     const { server } = this.#app;
     this.#limitConnections(options.connectionsMax ?? connectionsMaxDefault);
-    // The bytes of headers are bounded; a header beyond a number would be dropped, were it If-Match.
+    // Header bytes are already limited. A limit on their count would silently drop the excess, which could
+    // include `If-Match`.
     server.maxHeadersCount = 0;
     this.#broken.attach(server);
     if (options.tls !== undefined) this.#takeTls(options.tls);
@@ -194,7 +202,7 @@ export class HttpServer {
     this.#routes();
   }
 
-  /** Connections that are kept open must not keep others out. */
+  /** Limits connections, and stops idle keep-alive connections from locking out new clients. */
   #limitConnections(connectionsMax: number): void {
     const { server } = this.#app;
     server.maxConnections = connectionsMax;
@@ -208,7 +216,10 @@ export class HttpServer {
     });
   }
 
-  /** Whoever waits for a connection is given it when it is known how the client speaks. */
+  /**
+   * Wraps the `connection` listeners, so that they receive a socket only after TLS or plain text has been
+   * detected.
+   */
   #takeTls(tls: NonNullable<HttpServerOptions['tls']>): void {
     const { server } = this.#app;
     const listeners = server.listeners('connection');
@@ -219,12 +230,12 @@ export class HttpServer {
     server.on('connection', accept);
   }
 
-  /** Compiles routes and schemas, which `listen` does otherwise. */
+  /** Compiles routes and schemas ahead of `listen`, which would otherwise do so. */
   async ready(): Promise<void> {
     await this.#app.ready();
   }
 
-  /** Starts to accept; gives the port. Rejects with the error of the system, such as EADDRINUSE. */
+  /** Starts listening and returns the port. Rejects with a system error such as EADDRINUSE. */
   async listen(): Promise<number> {
     const { host = '127.0.0.1', port } = this.#options;
     await this.#app.listen({ host, port });
@@ -232,11 +243,14 @@ export class HttpServer {
     return typeof address === 'object' && address !== null ? address.port : port;
   }
 
-  /** Stops to accept, lets requests under way be answered for up to a second, and closes what is left. */
+  /**
+   * Stops accepting connections, waits up to a second for in-flight requests, and closes the remaining
+   * connections.
+   */
   async close(): Promise<void> {
     this.#metrics.close();
     const { server } = this.#app;
-    // A connection is idle from the end of its answer on, and nobody is told of that.
+    // No event signals that a connection has become idle, so poll.
     const sweep = setInterval(() => server.closeIdleConnections(), closePollMs);
     const cut = setTimeout(() => server.closeAllConnections(), closeWaitMs);
     await this.#app.close();
@@ -244,12 +258,12 @@ export class HttpServer {
     clearTimeout(cut);
   }
 
-  /** The checks of every route, and the data API behind them. */
+  /** Adds the checks that run before every route, and the data API. */
   #addGuard(): void {
     const { api = true, hosts = [], origins = [], limits, tlsRequired = false } = this.#options;
     const { node, version } = this.#sources;
     const names = [this.#options.host ?? 'localhost', ...hosts];
-    // Members come and go: each is called by the host that it is known by.
+    // Evaluated per request, because membership changes.
     const memberHosts = (): readonly string[] => node.members().map(({ host }) => host);
     const guard = new Guard({ hosts: names, memberHosts, origins });
     const reception = this.#reception;
@@ -269,7 +283,8 @@ export class HttpServer {
         allowReading(request, reply);
         if (isPreflight(request)) return answerPreflight(request, reply);
       }
-      // It costs the whole cluster work. What only shows figures asks for no password; `/v1` asks by itself.
+      // A repair loads the whole cluster, so it needs a login. Read-only monitoring routes do not, and `/v1`
+      // has its own hook.
       if (url === '/repair') (await reception.admit(request)).askToRepair();
     });
     addDataApi(this.#app, {
@@ -343,7 +358,7 @@ export class HttpServer {
 
 const readMethods = 'GET, HEAD';
 
-/** Methods of the routes beside the data API. */
+/** Allowed methods of the routes outside the data API. */
 const methods: Methods = new Map([
   ...['/health/live', '/health/ready', '/metrics', '/members', '/status', '/openapi.json'].map(
     (path) => [path, readMethods] as const,

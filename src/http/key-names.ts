@@ -1,8 +1,10 @@
-/** Removes key names from a status, for a caller that is not an administrator. Counts and verdict stay. */
+/**
+ * Redacts key names from a status for callers that are not administrators. Counts and the verdict are kept.
+ */
 
 import type { NodeStatus } from '../node/api/status.ts';
 
-/** Stands in place of a key prefix. */
+/** The placeholder for a redacted key prefix. */
 export const HIDDEN_PREFIX = '<hidden>';
 
 function hidden(prefix: string): string {
@@ -32,7 +34,7 @@ export function withoutKeyNames(status: NodeStatus): NodeStatus {
   };
 }
 
-/** Whether a login would show more of a status. */
+/** Returns true if the status has redacted key names, which an administrator would see. */
 export function hasHiddenKeyNames({ unsafeUpdates = [], siblings }: NodeStatus): boolean {
   const ofSiblings = [siblings?.refusedPrefix, siblings?.valuesMostPrefix, siblings?.actorsMostPrefix];
   return [...unsafeUpdates.map(({ prefix }) => prefix), ...ofSiblings].includes(HIDDEN_PREFIX);

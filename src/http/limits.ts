@@ -1,4 +1,10 @@
-/** Limits of the HTTP server that the configuration knows, in a file of their own: reading it must not load Fastify. */
+/**
+ * HTTP server defaults that the configuration needs. They are separate so that reading the configuration does
+ * not load Fastify.
+ */
 
-/** A connection without a request is kept open for so long, milliseconds. The usual load balancers keep it for 60 s. */
+/**
+ * Idle timeout of a keep-alive connection, in milliseconds. It exceeds the 60 s that common load balancers
+ * use.
+ */
 export const KEEP_ALIVE_MS_DEFAULT = 75_000;

@@ -1,9 +1,9 @@
 /**
- * The metrics page: what the node and the process count, in the words of Prometheus.
+ * `GET /metrics`: the metrics of the node and its process, in the Prometheus text format.
  *
- * Nothing is counted here. The node, the storage and the RESP server keep plain numbers as they work; a
- * scrape reads them. So metrics cost nothing while nobody looks. Names follow Prometheus' rules: base
- * units (seconds, bytes), `_total` for what only rises.
+ * Nothing is counted here. The node, the storage engine and the RESP server keep plain counters that are read
+ * at scrape time, so there is no extra cost between scrapes. Names follow Prometheus conventions: base units
+ * (seconds, bytes), and `_total` for counters.
  */
 
 import {
@@ -37,14 +37,14 @@ import { type Readiness, readinessOf } from './health.ts';
 import { addProcessMetrics } from './process-metrics.ts';
 import { STATUS_METRICS, type StatusMetric } from './status-metrics.ts';
 
-/** What is taken from a histogram of microseconds. */
+/** A read-only view of a histogram of microseconds. */
 export interface LatencyView {
   readonly total: number;
   readonly sum: number;
   countUpTo(microseconds: number): number;
 }
 
-/** What is taken from the RESP server; `RespServer` has it. */
+/** The parts of the RESP server that metrics read. Implemented by `RespServer`. */
 export interface RespServerView {
   readonly connectionCount: number;
   readonly bufferedBytes: number;
@@ -65,11 +65,11 @@ export interface RespServerView {
 export interface MetricsSources {
   readonly node: NodeApi;
   readonly door: RespServerView;
-  /** What clients that use TLS are shown; undefined: none can. */
+  /** The client-facing certificate; undefined if clients cannot use TLS. */
   readonly certificates?: CertificateView | undefined;
-  /** What other nodes are shown; undefined: nodes speak plain text with each other. */
+  /** The peer certificate; undefined if peer connections do not use TLS. */
   readonly peers?: PeerCertificateView | undefined;
-  /** Why the node cannot serve, or undefined. */
+  /** Returns why the node cannot serve, or undefined if it can. */
   fault(): string | undefined;
 }
 
@@ -219,7 +219,7 @@ const memberGauges: readonly Read<MemberView>[] = [
   ['dure_peer_reply_p95_seconds', "Estimated p95 of the member's reply time", (m) => m.replyP95Ms / 1000],
 ];
 
-/** The names under which dashboards for Node.js look for them. */
+/** These use the names that Node.js dashboards expect. */
 const lagGauges: readonly Read<Lag>[] = [
   ['nodejs_eventloop_lag_seconds', 'Mean event-loop lag', (lag) => lag.mean],
   ['nodejs_eventloop_lag_min_seconds', 'Minimum event-loop lag', (lag) => lag.min],
@@ -238,12 +238,12 @@ const latencyBounds = [
 ];
 const perSecond = 1e6;
 
-/** The registry of one node. `close` must be called in the end. */
+/** The metrics registry of one node. Call `close` when done. */
 export class Metrics {
   readonly registry: Registry = new Registry();
   readonly #sources: MetricsSources;
   readonly #eventLoop: EventLoopWatch = new EventLoopWatch();
-  /** As of the scrape under way. */
+  /** Snapshots taken at the start of the current scrape. */
   #figures: NodeFigures;
   #readiness: Readiness;
   #status: NodeStatus;
@@ -300,7 +300,7 @@ export class Metrics {
     this.#gauge(name, help, () => warningTimeOf(view) / 1000);
   }
 
-  /** The page. */
+  /** Collects all metrics and returns them in the text format. */
   async page(): Promise<string> {
     const { node } = this.#sources;
     this.#figures = node.figures();
@@ -408,7 +408,8 @@ export class Metrics {
       registers,
       collect() {
         this.reset();
-        // Without labels a reset leaves a zero, which would be a lie where there is nothing.
+        // Resetting an unlabelled gauge sets it to 0. Remove it instead, so that a missing value is not
+        // reported as 0.
         if (labels.length === 0) this.remove();
         for (const [of, value] of read()) this.set(of, value);
       },
@@ -438,17 +439,17 @@ const siblingsHelp = 'Number of siblings of a key, observed at each read and upd
 
 type Shown = MetricObjectWithValues<MetricValueWithName<string>>;
 
-/** What a histogram that is kept elsewhere shows. */
+/** A snapshot of an externally maintained histogram. */
 interface HistogramData {
-  /** How many are at most as large as each bound, in the order of the bounds. */
+  /** Cumulative counts, by ascending upper bound. */
   readonly upTo: readonly (readonly [bound: number, count: number])[];
   readonly total: number;
   readonly sum: number;
 }
 
-/** Shows a histogram that is kept elsewhere, in buckets of our own. */
+/** Exposes an externally maintained histogram to the Prometheus client. */
 abstract class KeptHistogram extends Histogram<string> {
-  /** Has the name and the type, and no values. */
+  /** An empty histogram that supplies the name, help text and type. */
   readonly #empty: Histogram<string>;
   readonly #name: string;
 
@@ -458,7 +459,7 @@ abstract class KeptHistogram extends Histogram<string> {
     this.#empty = new Histogram({ name, help, registers: [] });
   }
 
-  /** Undefined shows nothing. */
+  /** Returns the current snapshot, or undefined to emit no samples. */
   protected abstract data(): HistogramData | undefined;
 
   override async get(): Promise<Shown> {
@@ -477,7 +478,7 @@ abstract class KeptHistogram extends Histogram<string> {
     return { ...(await this.#empty.get()), values };
   }
 
-  /** What the registry asks instead of `get` where it is there. */
+  /** The registry calls this instead of `get` if it is defined. */
   getForPromString(): Promise<Shown> {
     return this.get();
   }

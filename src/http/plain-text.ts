@@ -1,8 +1,10 @@
 /**
- * What `tls.required` means on the HTTP port: no data, password or join token crosses the network in plain text.
+ * Enforces `tls.required` on the HTTP port: no data, password or join token may cross the network in plain
+ * text.
  *
- * A refusal comes too late for the password in the refused request. So a caller first sends `HEAD` to `TLS_PROBE_PATH` without
- * credentials, and reads from the response how to protect them (`src/main/common/call-tls.ts`).
+ * By the time a request is rejected, its password has already been exposed. So a caller first sends `HEAD` to
+ * `TLS_PROBE_PATH` without credentials, and learns from the response how to protect them
+ * (`src/main/common/call-tls.ts`).
  */
 
 import type { TLSSocket } from 'node:tls';

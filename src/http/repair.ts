@@ -1,9 +1,9 @@
 /**
- * `POST /repair`: repair on demand. The answer is a stream of JSON lines: how far it has come, about twice a
- * second, and a last one that says how it ended. It goes on when nobody reads any more.
+ * `POST /repair`: runs anti-entropy on demand. The response is a stream of JSON lines: progress about twice a
+ * second, then the result. The repair continues if the client disconnects.
  *
- * The body may name a `partition`, and ask with `all` also for the pairs of replicas that the other nodes
- * compare in their rounds; left out, all nodes asked together cover each pair once.
+ * The body may select one `partition`. With `all`, the node also compares the replica pairs that other nodes
+ * are normally responsible for. Without it, running a repair on every node covers each pair once.
  */
 
 import type { OutgoingHttpHeaders } from 'node:http';
@@ -16,13 +16,13 @@ export interface RepairLine extends Omit<RepairProgress, 'beganAt'> {
   readonly node: string;
   readonly elapsedMs: number;
   readonly done: boolean;
-  /** Why it is not all equal, in the last line; empty when it is. */
+  /** In the last line, why the replicas could not all be synchronized; empty on success. */
   readonly error: string;
 }
 
 const lineEveryMs = 500;
 const runsMax = 4;
-/** A reader that takes nothing is told nothing more, bytes. */
+/** Lines are dropped while more than this many bytes are buffered for the client. */
 const unreadBytesMax = 64 * 1024;
 
 interface RepairBody {
@@ -30,14 +30,13 @@ interface RepairBody {
   readonly all?: boolean;
 }
 
-/** Adds the route. */
 export function addRepair(app: FastifyInstance, node: NodeApi): void {
   let runs = 0;
   const partitions = node.table.partitionCount;
   const schema = {
     body: {
       type: ['object', 'null'],
-      // `additionalProperties` would let Fastify drop a misspelt word, and repair everything.
+      // With `additionalProperties`, Fastify would silently drop a misspelt field and repair all partitions.
       propertyNames: { enum: ['partition', 'all'] },
       properties: {
         partition: { type: 'integer', minimum: 0, maximum: partitions - 1 },

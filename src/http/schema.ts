@@ -1,11 +1,11 @@
-/** Words for the response schemas of the HTTP server: an answer holds what its schema says, and nothing else. */
+/** Helpers for the JSON Schemas of HTTP responses. Fastify serializes only the fields that a schema lists. */
 
 export const TEXT = { type: 'string' } as const;
 export const WHOLE = { type: 'integer' } as const;
 export const NUMBER = { type: 'number' } as const;
 export const FLAG = { type: 'boolean' } as const;
 
-/** An object with these properties. `optional` may be left out. */
+/** Returns the schema of an object with required `properties` and `optional` ones. */
 export function objectSchema(
   properties: Readonly<Record<string, unknown>>,
   optional: Readonly<Record<string, unknown>> = {},
@@ -22,7 +22,7 @@ export function listSchema(items: unknown): object {
   return { type: 'array', items };
 }
 
-/** One of these words. */
+/** Returns the schema of a string enum. */
 export function wordSchema(...words: readonly string[]): object {
   return { type: 'string', enum: words };
 }

@@ -1,6 +1,7 @@
 /**
- * The status of a node (`src/node/api/status.ts`) as metrics: what a monitor draws and alerts on. Data only;
- * `metrics.ts` registers them. A part that the node does not have gives no samples, rather than zeros.
+ * Metric definitions derived from a node's status (`src/node/api/status.ts`), for dashboards and alerts.
+ * `metrics.ts` registers them. A section that is absent from the status produces no samples, rather than
+ * zeros.
  */
 
 import { type MemberStatus, type NodeStatus, REFUSAL_CODES, type UpdateFamily } from '../node/api/status.ts';
@@ -20,7 +21,7 @@ const none: Labels = {};
 const verdicts = ['well', 'degraded', 'critical'] as const;
 const statuses = ['alive', 'suspect', 'down', 'left'] as const;
 
-/** A gauge of the node; no sample where `read` gives undefined. */
+/** Defines an unlabelled gauge, which has no sample if `read` returns undefined or null. */
 function gauge(
   name: string,
   help: string,
@@ -37,7 +38,7 @@ function single(value: number | undefined | null): readonly Sample[] {
   return value === undefined || value === null ? [] : [[none, value]];
 }
 
-/** A gauge a member other than the node itself. */
+/** Defines a gauge with one sample per peer. */
 function peerGauge(
   name: string,
   help: string,
@@ -55,7 +56,10 @@ function peersOf(status: NodeStatus): readonly MemberStatus[] {
   return status.members.filter(({ id }) => id !== status.node);
 }
 
-/** Of hints for a member: 0 where there are none, no sample where the node keeps none at all. */
+/**
+ * Reads a statistic of the hints for a member. Returns 0 if there are none, and undefined if the status has
+ * no hints section.
+ */
 function ofHints(
   { id }: MemberStatus,
   { hints }: NodeStatus,
@@ -70,10 +74,10 @@ function flag(value: boolean | undefined): number | undefined {
   return value === undefined ? undefined : value ? 1 : 0;
 }
 
-/** Bytes of an entry of a version vector. */
+/** Size of one version vector entry, in bytes. */
 const actorBytes = 20;
 
-/** Updates of a family on keys whose policy is not strict. */
+/** Defines a counter of one family of updates on keys that are not linearizable. */
 function unsafeCounter(name: string, what: string, family: UpdateFamily): StatusMetric {
   const help = `${what} on keys whose policy is not linearizable`;
   return counter(name, help, (s) => s.unsafeUpdates?.find((each) => each.family === family)?.count);

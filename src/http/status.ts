@@ -1,16 +1,18 @@
 /**
- * `GET /status`: the status of this node (`src/node/api/status.ts`) as JSON, with what only the process knows.
- * The schema is the contract: docs/reference/metrics.md has an example, and `dure status` is made from it.
+ * `GET /status`: this node's status (`src/node/api/status.ts`) as JSON, with the version and state of the
+ * process.
+ *
+ * The schema is the contract that `dure status` relies on. docs/reference/metrics.md has an example.
  */
 
 import type { NodeStatus } from '../node/api/status.ts';
 import { FLAG, listSchema, NUMBER, objectSchema, TEXT, WHOLE, wordSchema } from './schema.ts';
 
-/** What `GET /status` answers. */
+/** The response to `GET /status`. */
 export interface StatusAnswer extends NodeStatus {
-  /** Dure's own version. */
+  /** The Dure version. */
   readonly version: string;
-  /** Why the process does not serve now (starting, stopping); empty when it does. */
+  /** Why the process is not serving (starting, stopping); empty if it is. */
   readonly fault: string;
 }
 

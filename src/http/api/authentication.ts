@@ -1,11 +1,12 @@
 /**
- * Reception: who sends a request, by its header `Authorization`.
+ * Authenticates HTTP requests by their `Authorization` header.
  *
- * `Bearer` has the password of the default user, `Basic` a name and a password; without a name, or without the header, it is
- * the default user. Where that one needs no password a name that nobody has counts for nothing: proxies send those that they
- * were given themselves.
+ * `Bearer` carries the default user's password, and `Basic` a user name and password. An empty name or a
+ * missing header means the default user. If the default user needs no password, an unknown user name is
+ * ignored, because proxies forward the credentials that they received themselves.
  *
- * Passwords are checked through the login throttle. A connection that repeats the credentials it has logged in with bypasses it.
+ * Passwords are checked through the login throttle. A connection that repeats the credentials it has logged
+ * in with bypasses it.
  */
 
 import type { Socket } from 'node:net';
@@ -35,7 +36,10 @@ function credentialsOf(authorization: string): Credentials | undefined {
   return { name: name === '' ? DEFAULT_USER : name, password: pair.subarray(colon + 1) };
 }
 
-/** Who has shown nothing: they may see who the members are. */
+/**
+ * The account of an unauthenticated request. It has no permissions, so it can only read public data such as
+ * the topology.
+ */
 const stranger = new Account('');
 stranger.end();
 
@@ -46,28 +50,31 @@ export class Reception {
   readonly #node: NodeApi;
   readonly #commands: Commands | undefined;
   readonly #nodes: WeakMap<FastifyRequest, UserNode> = new WeakMap();
-  /** The `Authorization` header with which each connection logged in last. */
+  /** The `Authorization` header of each connection's last successful login. */
   readonly #accepted: WeakMap<Socket, string> = new WeakMap();
-  /** The last change of members that was begun by a request to this node. */
+  /** The last membership change that was started by a request to this node. */
   lastChange: { readonly id: number; readonly asker: Asker } | undefined = undefined;
 
-  /** @param commands left out where everybody may do everything */
+  /** @param commands if undefined, access control is disabled */
   constructor(node: NodeApi, commands: Commands | undefined) {
     this.#node = node;
     this.#commands = commands;
   }
 
-  /** Of the node: bodies of requests are limited by it. */
+  /** The node's size limit for a key and its value, from which routes derive their body limits. */
   get pairBytesMax(): number {
     return this.#node.pairBytesMax;
   }
 
-  /** Nobody gets in without a password. */
+  /** True if every user needs a password. */
   get isGuarded(): boolean {
     return this.#commands?.users.default.isOpen === false;
   }
 
-  /** Lets a request in, which may take seconds after failed logins from its address. @throws Problem `unauthorized`, `overloaded` */
+  /**
+   * Authenticates a request. This may take seconds after failed logins from the same address.
+   * @throws Problem `unauthorized`, `overloaded`
+   */
   async admit(request: FastifyRequest): Promise<UserNode> {
     const account = await this.#accountOf(request, 'submit');
     if (account === 'throttled') {
@@ -85,19 +92,22 @@ export class Reception {
     return node;
   }
 
-  /** For a route that needs no login: whether the caller is an administrator. It never waits, since callers take delay for a fault. */
+  /**
+   * Returns true if the caller is an administrator, for routes that need no login. Never waits for the
+   * throttle, because callers treat a delay as a node failure.
+   */
   async isAdministrator(request: FastifyRequest): Promise<boolean> {
     const account = await this.#accountOf(request, 'tryNow');
     return account instanceof Account && this.#nodeOf(request, account).isAdministrator;
   }
 
-  /** Whether the request has credentials, and they are wrong or could not be checked. */
+  /** Returns true if the request has credentials that are wrong or could not be checked. */
   async isRefused(request: FastifyRequest): Promise<boolean> {
     if (request.headers.authorization === undefined) return false;
     return !((await this.#accountOf(request, 'submit')) instanceof Account);
   }
 
-  /** The node as the user of a request may use it. */
+  /** Returns the node restricted to the permissions of the request's user. */
   of(request: FastifyRequest): UserNode {
     return this.#nodes.get(request) ?? this.#nodeOf(request, stranger);
   }
@@ -107,7 +117,7 @@ export class Reception {
     return new UserNode(this.#node, { account, address }, this.#commands);
   }
 
-  /** @param how whether the attempt may wait for the throttle */
+  /** @param mode `submit` may wait for the throttle; `tryNow` does not */
   #accountOf({ headers, socket }: FastifyRequest, how: 'submit' | 'tryNow'): Login | Promise<Login> {
     if (this.#commands === undefined) return OWNER;
     const { users } = this.#commands;

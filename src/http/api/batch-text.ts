@@ -1,28 +1,30 @@
 /**
- * The text of a batch, taken apart: its frame, which is parsed as JSON and checked, and the values in it, which
- * stay the text they are. Why not one `JSON.parse`: it would round long numbers and sort names, so that a value
- * put by a batch would be another than the same one put by a request of its own; and two megabytes of brackets or
- * small numbers would keep it busy for up to two seconds, in which the node does nothing else.
+ * Splits the body of a batch into its envelope, which is parsed as JSON and validated, and its values, which
+ * remain text.
  *
- * One pass over the text finds where the values begin and end. They are parsed later, one by one, if they are not too
- * large.
+ * A single `JSON.parse` would round large numbers and reorder integer keys, so a value written by a batch
+ * would differ from the same value written by a PUT. It would also block the event loop for up to two seconds
+ * on two megabytes of brackets or small numbers.
+ *
+ * One pass finds where each value starts and ends. The values are parsed later, one at a time, if they are
+ * within the size limit.
  *
  * ```
- * {"operations":[{"op":"put","key":"a","value":[1.50]}]}      the text
- * {"operations":[{"op":"put","key":"a","value":0}]}  [1.50]   the frame, and value 0
+ * {"operations":[{"op":"put","key":"a","value":[1.50]}]}      the body
+ * {"operations":[{"op":"put","key":"a","value":0}]}  [1.50]   the envelope, and value 0
  * ```
  */
 
 import { parsedJson } from './media.ts';
 import { Problem } from './problem.ts';
 
-/** Containers of a frame inside each other: the whole, the list, an operation. */
+/** Maximum nesting of the envelope: the top-level object, the array, and an operation. */
 const depthMax = 3;
 
 export interface BatchText {
-  /** The frame as JSON; where a value was is its number. */
+  /** The parsed envelope, with each value replaced by its index in `values`. */
   readonly frame: unknown;
-  /** The values as text, not looked into. */
+  /** The values as unparsed text. */
   readonly values: readonly string[];
 }
 
@@ -33,21 +35,21 @@ function refused(why: string): Problem {
   return new Problem('invalid', `${why}; nothing was done`, 'fail');
 }
 
-/** One pass over the text. */
+/** A single-pass scanner over the body. */
 class Splitter {
   readonly #text: string;
   readonly #membersMax: number;
   readonly #values: string[] = [];
-  /** The frame so far, made of the text up to `#taken`. */
+  /** The envelope so far, built from the text before `#consumed`. */
   #frame = '';
   #taken = 0;
   #depth = 0;
-  /** Commas so far in the container at each depth. */
+  /** Commas seen in the open container at each depth. */
   readonly #commas: number[] = [0, 0, 0, 0];
-  /** Where the value under way begins; -1 outside of values. How many containers are open in it. */
+  /** Start of the current value, or -1 outside a value; and the nesting depth within that value. */
   #valueAt = -1;
   #valueDepth = 0;
-  /** The string that ended last, with its quotes: perhaps the name of a member. */
+  /** The last string scanned, including its quotes. It may be a member name. */
   #name = '';
 
   constructor(text: string, membersMax: number) {
@@ -72,7 +74,7 @@ class Splitter {
     return { frame: parsedJson(this.#frame + text.slice(this.#taken)), values: this.#values };
   }
 
-  /** Where the string that begins at `at` has its second quote. */
+  /** Returns the index of the closing quote of the string that starts at `at`. */
   #stringEnd(at: number): number {
     const text = this.#text;
     for (let i = at + 1; i < text.length; i++) {
@@ -127,15 +129,15 @@ class Splitter {
   }
 }
 
-/** Whether a string is the word `value`, perhaps with escapes. */
+/** Returns true if the JSON string is `"value"`, possibly written with escapes. */
 function isValueName(name: string): boolean {
   return name === '"value"' || (name.includes('\\') && parsedJson(name) === 'value');
 }
 
 /**
- * Takes the text of a batch apart.
- * @param membersMax members that a list or object of the frame has at most
- * @throws Problem `invalid` for a frame that is not JSON, or not that of a batch
+ * Splits the body of a batch into its envelope and values.
+ * @param membersMax limit on the members of an array or object in the envelope
+ * @throws Problem `invalid` if the envelope is not JSON or exceeds the limits
  */
 export function splitBatch(text: string, membersMax: number): BatchText {
   return new Splitter(text, membersMax).split();

@@ -1,8 +1,8 @@
 /**
- * `POST /v1/batch`: several operations on keys in one request, each answered with a status of its own.
+ * `POST /v1/batch`: several key operations in one request, each with its own status.
  *
- * A batch is not atomic: operations run side by side, a few at a time and in no promised order, some may fail while
- * others are done, and two on one key race.
+ * A batch is not atomic. Its operations run concurrently in no guaranteed order, some may fail while others
+ * succeed, and two operations on the same key race.
  */
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
@@ -24,18 +24,17 @@ import {
 } from './sent-operations.ts';
 import type { UserNode } from './user-node.ts';
 
-/** Operations of one batch under way at a time. */
+/** Limit on the concurrent operations of one batch. */
 const concurrencyMax = 16;
-/** An answer larger than this shows no further values, bytes. */
+/** Limit on the response size in bytes. Reads that would exceed it fail. */
 const answerBytesMax = 8 * 1024 * 1024;
-/** Adds the route. */
 export function addBatch(app: FastifyInstance, reception: Reception, log: Log): void {
   app.post('/batch', { bodyLimit: operationsBytesMax(reception.pairBytesMax) }, (request, reply) =>
     run(reception.of(request), log, request, reply),
   );
 }
 
-/** In place of a value for which there is no room. */
+/** The result of a read whose value does not fit in the response. */
 const tooLarge = failure(
   new Problem('answer-too-large', 'the answer to this batch is full; ask for this key in another one'),
   true,

@@ -1,5 +1,6 @@
 /**
- * What the routes below `/v1/nodes` and `/v1/topology` are sent: the id of a member in the address, JSON in the body.
+ * Request parsing for the routes under `/v1/nodes` and `/v1/topology`: the member id in the path, and the
+ * JSON body.
  */
 
 import type { FastifyRequest } from 'fastify';
@@ -11,12 +12,12 @@ import { Problem } from './problem.ts';
 import { checked } from './schemas.ts';
 import { MEMBER_ID } from './topology-schemas.ts';
 
-/** The member that the address names. @throws Problem `invalid` */
+/** Returns the member id in the path. @throws Problem `invalid` */
 export function idOf({ params }: FastifyRequest): string {
   return checked(z.object({ id: MEMBER_ID }), params, 'address').id;
 }
 
-/** What a schema makes of the body; of none at all, what it makes of `{}`. @throws Problem */
+/** Parses and validates the JSON body. An empty body is treated as `{}`. @throws Problem */
 export function bodyOf<T>(schema: z.ZodType<T>, { headers, body }: FastifyRequest): T {
   const bytes = (body as Uint8Array | undefined) ?? BYTES_EMPTY;
   if (bytes.length === 0) return checked(schema, {}, 'body');

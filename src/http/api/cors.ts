@@ -1,15 +1,16 @@
 /**
- * What pages of the sites in `http.origins` are told, by the Fetch standard (CORS): that they may read the answers, and
- * which headers of them.
+ * CORS (Fetch standard) for the origins in `http.origins`: lets their pages read responses and Dure's
+ * response headers.
  *
- * A request that no form could send is preceded by a question of the browser, the preflight: `OPTIONS` with
- * `Access-Control-Request-Method`. It comes without the password, so it is answered before that is asked for.
- * Credentials are not allowed: there are no cookies here, and a page says the password itself, in `Authorization`.
+ * A browser sends a preflight (`OPTIONS` with `Access-Control-Request-Method`) before any request that a form
+ * could not send. A preflight has no credentials, so it is answered before authentication.
+ * `Access-Control-Allow-Credentials` is never sent: Dure uses no cookies, and a page sets `Authorization`
+ * itself.
  */
 
 import type { FastifyReply, FastifyRequest } from 'fastify';
 
-/** Headers of answers that are for programs, beside those that any page may read. */
+/** Response headers that scripts may read, in addition to the CORS-safelisted ones. */
 const exposed = [
   'ETag',
   'Dure-Context',
@@ -23,16 +24,16 @@ const exposed = [
 ].join(', ');
 
 const methods = 'GET, HEAD, PUT, POST, DELETE';
-/** A browser asks again after so long, seconds. */
+/** How long a browser may cache a preflight response, in seconds. */
 const preflightSeconds = 600;
 
-/** Notes that an answer depends on a header of the request, beside others that it depends on. */
+/** Appends a request header's name to `Vary`. */
 export function addVary(reply: FastifyReply, name: string): void {
   const before = reply.getHeader('vary');
   reply.header('vary', before === undefined ? name : `${before}, ${name}`);
 }
 
-/** Tells a page of an allowed site that it may read the answer. */
+/** Sets the headers that let a page from an allowed origin read the response. */
 export function allowReading(request: FastifyRequest, reply: FastifyReply): void {
   reply
     .header('access-control-allow-origin', request.headers.origin)
@@ -43,7 +44,7 @@ export function isPreflight({ method, headers }: FastifyRequest): boolean {
   return method === 'OPTIONS' && headers['access-control-request-method'] !== undefined;
 }
 
-/** Answers the preflight of an invited site. */
+/** Responds to a preflight from an allowed origin. */
 export function answerPreflight({ headers }: FastifyRequest, reply: FastifyReply): FastifyReply {
   const wished = headers['access-control-request-headers'];
   reply
@@ -51,7 +52,7 @@ export function answerPreflight({ headers }: FastifyRequest, reply: FastifyReply
     .header('access-control-allow-methods', methods)
     .header('access-control-max-age', String(preflightSeconds));
   if (wished !== undefined) reply.header('access-control-allow-headers', wished);
-  // A page of the Internet asks for a node in a private network.
+  // Private Network Access: a public site is requesting a node in a private network.
   if (headers['access-control-request-private-network'] === 'true') {
     reply.header('access-control-allow-private-network', 'true');
   }

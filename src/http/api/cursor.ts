@@ -1,8 +1,9 @@
 /**
- * Cursors of listings: opaque to clients, and good only with the prefix they were given for.
+ * Cursors for key listings. A cursor is opaque to clients, and valid only with the prefix that it was issued
+ * for.
  *
  * ```
- * u8 version (1), u48 position of the scan, u32 hash of the prefix, u32 CRC-32 of all before it; in base64url
+ * u8 version (1), u48 scan position, u32 hash of the prefix, u32 CRC-32 of the preceding bytes; in base64url
  * ```
  */
 
@@ -24,13 +25,16 @@ export function cursorText(position: number, prefix: ByteString): string {
   return Buffer.from(writer.view()).toString('base64url');
 }
 
-/** The position in a cursor. @throws Problem `invalid` for one that was not given for this prefix */
+/**
+ * Returns the scan position in a cursor. @throws Problem `invalid` if it is malformed or was issued for
+ * another prefix
+ */
 export function positionOf(text: string, prefix: ByteString): number {
   const bytes = Buffer.from(text, 'base64url');
   const end = cursorBytes - 4;
   const intact =
     bytes.length === cursorBytes &&
-    // Node.js passes over letters that are none of base64url.
+    // Node.js skips characters that are not base64url, so check the round trip.
     bytes.toString('base64url') === text &&
     bytes[0] === formatVersion &&
     readU32(bytes, end) === crc32(bytes.subarray(0, end));

@@ -1,14 +1,14 @@
 /**
- * The data API of the HTTP server: its routes below `/v1`, what they have in common, and `/openapi.json`.
+ * The HTTP data API: registers the routes under `/v1`, their shared hooks, and `/openapi.json`.
  *
  * ```
- * request ─► is it for us, from a site we allow? (guard.ts) ─► password? 401 ─► too many under way? 503
- *         ─► body, within the limit of its route ─► the route ─► an answer, or a problem (problem.ts)
+ * request ─► Host and Origin checks (guard.ts) ─► authentication (401) ─► concurrency limit (503)
+ *         ─► body, within the route's size limit ─► handler ─► response or problem (problem.ts)
  * ```
  *
- * Bodies are bytes to Fastify: what they are is for the route to say. A request is counted from its headers to
- * the end of its answer, so what slow readers hold is bounded too. Where the data API is switched off, the routes of
- * the topology are left: by them nodes join.
+ * Fastify passes bodies through as bytes, and each route parses its own. A request counts against the
+ * concurrency limit from its headers until the end of its response, which also bounds the memory held by slow
+ * readers. If the data API is disabled, the topology routes remain, because nodes join through them.
  */
 
 import type { FastifyError, FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
@@ -39,11 +39,11 @@ import { addTopology, isOpenRoute, TOPOLOGY_METHODS, topologyRoute } from './top
 import { addTransactions, TRANSACTIONS_ROUTE } from './transactions.ts';
 
 export interface DataApiLimits {
-  /** Requests under way, until their answers are read. */
+  /** Limit on in-flight requests. A request is in flight until its response has been read. */
   readonly requestsMax: number;
-  /** Of these, batches, and transactions with large bodies. */
+  /** Limit on in-flight batches and large transactions, which also count as requests. */
   readonly batchesMax: number;
-  /** From the headers of a request to the end of its answer, milliseconds. */
+  /** Time allowed from a request's headers to the end of its response, in milliseconds. */
   readonly answerMsMax: number;
 }
 
@@ -57,20 +57,19 @@ export interface DataApiParts {
   readonly node: NodeApi;
   readonly reception: Reception;
   readonly log: Log;
-  /** Dure's own version. */
+  /** The Dure version. */
   readonly version: string;
   readonly limits: DataApiLimits;
-  /** The data are served, and not the topology alone. */
+  /** If false, only the routes for cluster management and activity are served. */
   readonly data: boolean;
-  /** Drains this node, see `NodeProcess.drain`. */
+  /** Drains this node; see `NodeProcess.drain`. */
   readonly drain: (graceMs: number) => Promise<number>;
-  /** Undefined: nodes speak plain text with each other. */
+  /** Undefined if peer connections do not use TLS. */
   readonly peers?: PeerTlsView | undefined;
-  /** What Redis clients do; left out, there is no `/v1/activity`. */
+  /** Source of Redis client activity. If omitted, `/v1/activity` is not served. */
   readonly activity?: ActivitySources | undefined;
 }
 
-/** Adds all of it. */
 export function addDataApi(app: FastifyInstance, parts: DataApiParts): void {
   if (parts.data) {
     app.get('/openapi.json', (_request, reply) => {
@@ -101,7 +100,7 @@ function addRules(scope: FastifyInstance, { reception, limits, log }: DataApiPar
   const counts = { requests: 0, batches: 0 };
   scope.addHook('onRequest', async (request, reply) => {
     reply.header('x-content-type-options', 'nosniff');
-    // First, so that requests waiting for the login throttle do not count against the limit.
+    // Authenticate first, so that requests waiting for the login throttle do not count against the limit.
     if (!isOpenRoute(request)) await reception.admit(request);
     countRequest(request, reply, counts, limits);
     checkQuery(request.originalUrl);
@@ -112,17 +111,17 @@ function addRules(scope: FastifyInstance, { reception, limits, log }: DataApiPar
   scope.setNotFoundHandler((request, reply) => sendProblem(notThere(methods, request), request, reply, log));
 }
 
-/** A transaction with a body up to so many bytes weighs no more than the write of one key. */
+/** A transaction with a body up to this size counts as an ordinary request, not as a batch. */
 const smallBodyBytes = 64 * 1024;
 
 function weighsAsBatch({ routeOptions, headers }: FastifyRequest): boolean {
   if (routeOptions.url === '/v1/batch') return true;
-  // One that does not say how long it is may be long.
+  // A body without `Content-Length` counts as large.
   const isSmall = Number(headers['content-length']) <= smallBodyBytes;
   return routeOptions.url === `/v1${TRANSACTIONS_ROUTE}` && !isSmall;
 }
 
-/** @throws Problem `overloaded` */
+/** Counts a request against the limits until its response ends. @throws Problem `overloaded` */
 function countRequest(
   request: FastifyRequest,
   reply: FastifyReply,
@@ -134,7 +133,7 @@ function countRequest(
     const words = 'this node has as many HTTP requests under way as it allows; nothing was done';
     throw new Problem('overloaded', words, 'fail');
   }
-  // A stream of messages has no end, and a limit of its own.
+  // Message streams are long-lived and have their own limit.
   if (request.method === 'GET' && request.routeOptions.url === `/v1${MESSAGES_ROUTE}`) return;
   counts.requests++;
   counts.batches += batches;
@@ -146,7 +145,10 @@ function countRequest(
   });
 }
 
-/** The parser of queries would take `%FF` for three letters. @throws Problem `invalid` */
+/**
+ * Rejects invalid percent-encoding, because the query parser would treat `%FF` as three literal characters.
+ * @throws Problem `invalid`
+ */
 function checkQuery(url: string): void {
   const at = url.indexOf('?');
   if (at < 0) return;
@@ -157,7 +159,7 @@ function checkQuery(url: string): void {
   }
 }
 
-/** Paths, and the methods that they have. */
+/** Maps each path to its `Allow` header. */
 export type Methods = ReadonlyMap<string, string>;
 
 const methods: Methods = new Map([
@@ -174,7 +176,7 @@ const methods: Methods = new Map([
   ['/v1/activity', 'GET, HEAD'],
 ]);
 
-/** The problem of a request that no route takes: `no-such-page`, or `method-not-allowed`. */
+/** Returns the problem for a request that matches no route: `no-such-page` or `method-not-allowed`. */
 export function notThere(known: Methods, { method, url }: FastifyRequest): Problem {
   const allow = known.get(topologyRoute(url.split('?', 1)[0]!));
   if (allow === undefined || allow.split(', ').includes(method)) {
@@ -184,7 +186,9 @@ export function notThere(known: Methods, { method, url }: FastifyRequest): Probl
   return new Problem('method-not-allowed', words, 'none', { allow });
 }
 
-/** Answers with an error. One that is no problem of the table is a bug: it is logged, and told without detail. */
+/**
+ * Sends an error response. An unrecognized error is a bug: it is logged, and the client receives no details.
+ */
 export function sendProblem(
   error: unknown,
   request: FastifyRequest,
@@ -200,8 +204,9 @@ export function sendProblem(
   }
   problem = settledProblem(problem, isRead);
   for (const name of ['etag', 'dure-siblings', 'cache-control']) reply.removeHeader(name);
-  // Fastify would close after an error of the body, and so reset a connection on which the body still comes: the
-  // client would lose this answer. What comes is thrown away, for as long as a request may take to arrive.
+  // After a body error Fastify sets `Connection: close`. Closing while the body is still arriving resets the
+  // connection, and the client would lose this response. Instead, the rest of the body is discarded until the
+  // request timeout.
   if (reply.hasHeader('connection')) reply.removeHeader('connection');
   return (
     reply
@@ -209,7 +214,8 @@ export function sendProblem(
       .headers(problemHeaders(problem))
       .header('cache-control', 'no-store')
       .type(PROBLEM_TYPE)
-      // As bytes, or Fastify would add a charset to the type, which a problem has not.
+      // Send bytes, or Fastify would add a charset parameter, which `application/problem+json` does not
+      // define.
       .send(Buffer.from(JSON.stringify(problemBody(problem, isRead || isMarkedRepeatable(request)))))
   );
 }

@@ -1,8 +1,8 @@
 /**
- * `POST /v1/nodes/:id/drain`: a node is told to be used no more, before it is stopped.
+ * `POST /v1/nodes/:id/drain`: stops a node from accepting requests before it is shut down.
  *
- * The one route below `/v1/nodes` that only the node itself can do: the topology stays as it is, and nobody else has a
- * part in it. So another node refuses, and says where to ask.
+ * Unlike the other routes under `/v1/nodes`, this one must be sent to the node itself, because it does not
+ * change the topology. Any other node rejects it and names the right address.
  */
 
 import type { FastifyInstance } from 'fastify';
@@ -14,7 +14,7 @@ import { checked } from './schemas.ts';
 import { ID_PARAMETER, type Problems } from './topology-schemas.ts';
 import type { UserNode } from './user-node.ts';
 
-/** A longer one would outlast the time that an answer may take, milliseconds. */
+/** Limit on the grace period in milliseconds, so that the drain ends within the response time limit. */
 export const GRACE_MS_MAX = 45_000;
 
 export const DRAIN: z.ZodType<{ readonly graceMs: number }> = z.strictObject({
@@ -23,14 +23,13 @@ export const DRAIN: z.ZodType<{ readonly graceMs: number }> = z.strictObject({
   }),
 });
 
-/** What is answered once the node is drained. */
+/** The response, sent once the node is drained. */
 export interface DrainAnswer {
   readonly node: string;
   readonly drained: true;
   readonly unfinished: number;
 }
 
-/** The same as a schema. */
 export const DRAINED: z.ZodType<DrainAnswer> = z.object({
   node: z.string(),
   drained: z.literal(true),
@@ -39,7 +38,7 @@ export const DRAINED: z.ZodType<DrainAnswer> = z.object({
 
 export const DRAIN_METHODS: readonly [path: string, methods: string] = ['/v1/nodes/:id/drain', 'POST'];
 
-/** Adds the route. @param drain see `NodeProcess.drain` */
+/** @param drain see `NodeProcess.drain` */
 export function addDrain(
   app: FastifyInstance,
   reception: Reception,
@@ -65,7 +64,7 @@ function elsewhere(node: UserNode, id: string): string {
   return `this is ${node.id}, and only ${id} itself can drain; ${where}; nothing was done`;
 }
 
-/** Its part of the OpenAPI document. */
+/** Returns the OpenAPI path item. */
 export function drainPath(problems: Problems): object {
   const content = (name: string) => ({
     'application/json': { schema: { $ref: `#/components/schemas/${name}` } },

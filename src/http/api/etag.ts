@@ -1,48 +1,47 @@
 /**
- * Entity tags: the causal context of a read as HTTP carries it, and the conditions of requests made with it.
+ * Entity tags, which carry a read's causal context over HTTP, and the preconditions of conditional requests.
  *
- * A tag is the context in base64url, in quotes; where the key has several live siblings, `.` and how many, since
- * one of them may expire without the context noticing. Writes look at the context alone.
+ * An ETag is the context in base64url, in quotes. If the key has several live siblings, `.` and their count
+ * follow, because a sibling can expire without changing the context. Writes compare only the context.
  *
- * | Header             | Means                                                                     |
+ * | Header             | Precondition                                                              |
  * |--------------------|---------------------------------------------------------------------------|
- * | `If-Match: "tag"`  | write only over the value that read saw, if it is still there; or over one |
- * |                    | of several, in a list                                                     |
- * | `If-Match: ctx`    | the same with a bare `Dure-Context`, which may also have seen no value    |
- * | `If-Match: *`      | only if the key is there                                                  |
- * | `If-None-Match: *` | only if it is not there                                                   |
+ * | `If-Match: "tag"`  | the value that the read returned still exists; a list matches any of them |
+ * | `If-Match: ctx`    | the same for a bare `Dure-Context`, which may come from a missing key     |
+ * | `If-Match: *`      | the key exists                                                            |
+ * | `If-None-Match: *` | the key does not exist                                                    |
  */
 
 import type { Versions } from '../../node/api/api.ts';
 import { CONTEXT_BYTES_MAX } from '../../rows/context.ts';
 import { Problem } from './problem.ts';
 
-/** What a write expects of the key. */
+/** The precondition of a write. */
 export type Condition =
   | { readonly kind: 'any' }
   | { readonly kind: 'absent' }
   | { readonly kind: 'present' }
   /**
-   * One of these contexts; none of them, where all tags are such as match nothing. `alive`: a value was seen, and if it
-   * has expired since, the key is not as it was.
+   * The key must match one of `contexts`, which is empty if no tag can match. `alive` means that the read
+   * returned a value, so the precondition fails if that value has since expired.
    */
   | { readonly kind: 'seen'; readonly contexts: readonly Uint8Array[]; readonly alive: boolean };
 
 export const ANY: Condition = { kind: 'any' };
 
-/** The context in base64url. */
+/** Encodes a context as base64url. */
 export function contextText(context: Uint8Array): string {
   return Buffer.from(context.buffer, context.byteOffset, context.byteLength).toString('base64url');
 }
 
-/** The context that a text is, or undefined. */
+/** Decodes a context, or returns undefined if the text is malformed. */
 function contextIn(text: string): Uint8Array | undefined {
   const bytes = /^[\w-]+$/.test(text) ? Buffer.from(text, 'base64url') : undefined;
   const good = bytes !== undefined && bytes.length <= CONTEXT_BYTES_MAX && contextText(bytes) === text;
   return good ? new Uint8Array(bytes) : undefined;
 }
 
-/** @throws Problem `invalid` for what cannot be a context */
+/** Decodes a context. @throws Problem `invalid` if the text is malformed */
 export function contextOfText(text: string): Uint8Array {
   const context = contextIn(text);
   if (context !== undefined) return context;
@@ -51,11 +50,11 @@ export function contextOfText(text: string): Uint8Array {
 
 interface EntityTag {
   readonly isWeak: boolean;
-  /** With its quotes. */
+  /** Includes the quotes. */
   readonly tag: string;
 }
 
-/** A list of entity tags (RFC 9110, 8.8.3 and 5.6.1); undefined for anything else. */
+/** Parses a list of entity tags (RFC 9110, 8.8.3 and 5.6.1). Returns undefined if it is malformed. */
 function tagsOf(list: string): readonly EntityTag[] | undefined {
   const tags: EntityTag[] = [];
   for (const [, weak, tag, stray] of list.matchAll(/(W\/)?("[^"]*")|([^\s,]+)/g)) {
@@ -65,13 +64,13 @@ function tagsOf(list: string): readonly EntityTag[] | undefined {
   return tags.length > 0 ? tags : undefined;
 }
 
-/** The tag of what a read saw. */
+/** Returns the ETag of a read result. */
 export function etagOf({ versions, context }: Versions): string {
   const count = versions.length > 1 ? `.${versions.length}` : '';
   return `"${contextText(context)}${count}"`;
 }
 
-/** What tags expect, whatever their counts; a bare context is taken too. */
+/** Parses `If-Match` as a list of ETags, ignoring their sibling counts, or as a bare context. */
 function seenOfTags(list: string): Condition {
   if (/^[\w-]+$/.test(list.trim())) {
     return { kind: 'seen', contexts: [contextOfText(list.trim())], alive: false };
@@ -81,7 +80,7 @@ function seenOfTags(list: string): Condition {
     const words = 'expected If-Match: "…" with an ETag that a read gave, or several with commas, or *';
     throw new Problem('invalid', `${words}; nothing was written`);
   }
-  // Weak tags, and those that others gave, are no mistake: they match nothing.
+  // Weak tags and tags from other servers are not errors; they just never match.
   const contexts = tags
     .filter(({ isWeak }) => !isWeak)
     .map(({ tag }) => contextIn(tag.slice(1, -1).replace(/\.\d+$/, '')))
@@ -89,13 +88,15 @@ function seenOfTags(list: string): Condition {
   return { kind: 'seen', contexts, alive: true };
 }
 
-/** The headers of a request that make it conditional. */
+/** The headers that make a request conditional. */
 export interface ConditionHeaders {
   readonly ifMatch?: string | undefined;
   readonly ifNoneMatch?: string | undefined;
 }
 
-/** What a write is conditional on. @throws Problem `invalid` for what it cannot be */
+/**
+ * Returns the precondition of a write. @throws Problem `invalid` if the headers are malformed or unsupported
+ */
 export function conditionOf({ ifMatch, ifNoneMatch }: ConditionHeaders): Condition {
   if (ifMatch !== undefined && ifNoneMatch !== undefined) {
     throw new Problem('invalid', 'If-Match and If-None-Match exclude each other; nothing was written');
@@ -109,13 +110,13 @@ export function conditionOf({ ifMatch, ifNoneMatch }: ConditionHeaders): Conditi
   return seenOfTags(ifMatch);
 }
 
-/** Whether a reader that wants only what `ifMatch` lists is to be given `etag`. */
+/** Returns true if a read's `If-Match` is absent or matches `etag` by strong comparison. */
 export function isWanted(etag: string, ifMatch: string | undefined): boolean {
   if (ifMatch === undefined || ifMatch.trim() === '*') return true;
   return tagsOf(ifMatch)?.some(({ tag, isWeak }) => tag === etag && !isWeak) ?? false;
 }
 
-/** Whether a reader that has what `ifNoneMatch` lists need not be sent `etag` again. */
+/** Returns true if a read's `If-None-Match` matches `etag`, so that the response is 304. */
 export function isKnown(etag: string, ifNoneMatch: string | undefined): boolean {
   if (ifNoneMatch === undefined) return false;
   if (ifNoneMatch.trim() === '*') return true;

@@ -1,18 +1,19 @@
 /**
- * Who may use the HTTP server: the checks that keep a web page in somebody's browser from using a node that
- * listens on loopback.
+ * Host and Origin checks. They stop a web page in a user's browser from reaching a node, even one that
+ * listens only on loopback.
  *
- * - **Host**: DNS rebinding makes a name of the attacker point to this machine; the browser then takes the node
- *   for the attacker's own site. But it still says that name in `Host`. So only names of this node are answered:
- *   loopback names, IP addresses as such (no name was resolved, so none was rebound), the hosts of the members,
- *   and those of `http.hosts`. Names of Kubernetes are taken with `.cluster.local` and without, and that of the service
- *   with those of its pods: `svc` and `local` are no domains of the Internet, so nobody can have a page there.
- * - **Origin**: a page of another site may send requests, even if it cannot read the answers. Browsers say whose
- *   page it is, by `Origin` or `Sec-Fetch-Site`; only those of this node itself or of `http.origins` are served, and
- *   only the latter are told that they may read (`cors.ts`).
+ * - **Host**, against DNS rebinding. An attacker can point their own domain at this machine, and the browser
+ *   then treats the node as the attacker's site. But the request still carries that domain in `Host`, so only
+ *   this node's names are accepted: loopback names, IP literals (which cannot be rebound), the members'
+ *   hosts, and `http.hosts`. Kubernetes names are accepted with or without `.cluster.local`, and so is the
+ *   service name of a member's pod. `svc` and `local` are not public domains, so an attacker cannot host a
+ *   page there.
+ * - **Origin**, against cross-site requests. A page on another site can send requests even if it cannot read
+ *   the responses. Browsers identify the page in `Origin` or `Sec-Fetch-Site`. Only this node's own origin
+ *   and those in `http.origins` are served, and only the latter receive CORS headers (`cors.ts`).
  *
- * Who it is that asks is the matter of `authentication.ts`. There `WWW-Authenticate` names only Bearer, since a browser that
- * asks for a Basic password sends it along from then on, whoever's page it shows.
+ * Authentication is in `authentication.ts`. Its `WWW-Authenticate` offers only Bearer, because a browser that
+ * has prompted for a Basic password attaches it to later requests from any site.
  */
 
 import type { IncomingHttpHeaders } from 'node:http';
@@ -20,23 +21,34 @@ import { isIP } from 'node:net';
 import { Problem } from './problem.ts';
 
 export interface GuardOptions {
-  /** Names by which this node is called, beside loopback and IP addresses. Without ports; `*.example.com` for all below one. */
+  /**
+   * This node's host names, in addition to loopback names and IP literals. No ports; `*.example.com` matches
+   * all subdomains.
+   */
   readonly hosts: readonly string[];
-  /** The hosts of the members now: names of this node too, for a proxy may ask any of them. */
+  /**
+   * Returns the current members' hosts. They are accepted too, because a proxy may forward a request to any
+   * member.
+   */
   readonly memberHosts: () => readonly string[];
-  /** Other sites whose pages may send requests and read the answers: `https://admin.example`, `https://*.example.com`. */
+  /**
+   * Other origins that may send requests and read the responses, such as `https://admin.example` or
+   * `https://*.example.com`.
+   */
   readonly origins: readonly string[];
 }
 
 const loopbackNames = ['localhost', 'ip6-localhost', 'ip6-loopback'];
 
-/** The name in a `Host` header, in small letters and without port and brackets; undefined for nonsense. */
+/**
+ * Returns the name in a `Host` header in lower case, without port and brackets; undefined if it is malformed.
+ */
 function nameOf(host: string): string | undefined {
   const match = /^(?:\[([0-9a-f:.]+)\]|([a-z0-9._-]+))(?::\d{1,5})?$/i.exec(host);
   return (match?.[1] ?? match?.[2])?.toLowerCase().replace(/\.$/, '');
 }
 
-/** Whether `before` and `host` are among the names as they stand, or by a pattern with `*.`. */
+/** Returns true if `scheme + host` is in `names`, literally or through a `*.` wildcard. */
 function isAmong(names: ReadonlySet<string>, host: string, before = ''): boolean {
   if (names.has(before + host)) return true;
   for (let dot = host.indexOf('.'); dot >= 0; dot = host.indexOf('.', dot + 1)) {
@@ -45,7 +57,7 @@ function isAmong(names: ReadonlySet<string>, host: string, before = ''): boolean
   return false;
 }
 
-/** The domain that Kubernetes puts behind the names of its services, if it was given no other. */
+/** The default cluster domain of Kubernetes. */
 const clusterDomain = /(?<=\.svc)\.cluster\.local$/;
 
 export class Guard {
@@ -60,7 +72,8 @@ export class Guard {
   }
 
   /**
-   * @param host the name in the address itself, where it has one: it counts instead of the header
+   * Checks the request's host and origin.
+   * @param host the host of an absolute-form request URL, which takes precedence over the header
    * @throws Problem `host-refused` or `origin-refused`
    */
   checkSite(headers: IncomingHttpHeaders, host: string = headers.host ?? ''): void {
@@ -84,7 +97,7 @@ export class Guard {
     );
   }
 
-  /** Whether an origin is among `http.origins`. */
+  /** Returns true if the origin matches `http.origins`. */
   isAllowedOrigin(origin: string | undefined): boolean {
     const [, scheme, host] = /^(https?:\/\/)(.+)$/.exec(origin?.toLowerCase() ?? '') ?? [];
     return host !== undefined && isAmong(this.#origins, host, scheme);
@@ -97,7 +110,7 @@ export class Guard {
     return this.#memberHosts().some((host) => {
       const member = host.toLowerCase();
       if (member === name) return true;
-      // A pod is called POD.SERVICE.NAMESPACE.svc.
+      // A pod's name is POD.SERVICE.NAMESPACE.svc.
       const pod = member.replace(clusterDomain, '');
       return short.endsWith('.svc') && (pod === short || pod.slice(pod.indexOf('.') + 1) === short);
     });

@@ -1,6 +1,8 @@
 /**
- * `POST /v1/nodes/token`: a token by which a newcomer gets a certificate. And newcomers that could never speak with the others are
- * refused before they are members: one that none reaches would hold up every change.
+ * `POST /v1/nodes/token`: issues a join token, which a joining node exchanges for a certificate.
+ *
+ * This file also rejects a join if the node's peer TLS mode is incompatible with the cluster's, because an
+ * unreachable member would block every later membership change.
  */
 
 import type { FastifyInstance } from 'fastify';
@@ -11,15 +13,15 @@ import { Problem } from './problem.ts';
 import { checked } from './schemas.ts';
 import { JOIN, MEMBER_ID, type Problems } from './topology-schemas.ts';
 
-/** How this node speaks with others. */
+/** This node's peer TLS configuration. */
 export interface PeerTlsView {
-  /** By TLS only. */
+  /** True if peers must use TLS. */
   readonly isRequired: boolean;
-  /** @throws CodedError `unavailable` if it cannot sign */
+  /** @throws CodedError `unavailable` if this node cannot sign certificates */
   makeToken(nodeId?: string): TokenAnswer;
 }
 
-/** By which a node that wants to join says how it speaks with others: `tls`, by TLS only, or `both`. */
+/** The header in which a joining node states its peer TLS mode: `tls` (TLS only) or `both`. */
 export const PEERS_HEADER = 'dure-peers';
 
 export interface TokenAnswer {
@@ -33,7 +35,6 @@ export const TOKEN_WISH: z.ZodType<{ readonly id?: string | undefined }> = z.str
   }),
 });
 
-/** The same as a schema. */
 export const TOKEN_ANSWER: z.ZodType<TokenAnswer> = z.object({
   token: z.string().meta({ description: 'For `join`. Good once.' }),
   expiresAt: z.string().meta({ format: 'date-time', example: '2026-11-21T12:00:00.000Z' }),
@@ -41,7 +42,7 @@ export const TOKEN_ANSWER: z.ZodType<TokenAnswer> = z.object({
 
 export const TOKEN_METHODS: readonly [path: string, methods: string] = ['/v1/nodes/token', 'POST'];
 
-/** Adds the route. @param peers undefined where nodes speak plain text */
+/** @param peers undefined if peer connections do not use TLS */
 export function addJoinTokens(
   app: FastifyInstance,
   reception: Reception,
@@ -61,7 +62,8 @@ export function addJoinTokens(
   app.addHook('preHandler', async (request) => {
     if (request.method !== 'POST' || request.routeOptions.url !== '/v1/nodes') return;
     const theirs = request.headers[PEERS_HEADER];
-    // Only the node itself says which cluster it means; a person who registers one beforehand knows what it will speak.
+    // Only the joining node itself sends `cluster`. Skip the check when an operator registers a node in
+    // advance.
     if (bodyOf(JOIN, request).cluster === undefined) return;
     if (peers?.isRequired === true && theirs === undefined) throw new Problem('invalid', tokenWords, 'fail');
     if (peers === undefined && theirs === 'tls') throw new Problem('invalid', plainWords, 'fail');
@@ -74,7 +76,7 @@ const tokenWords =
 const plainWords =
   'the nodes of this cluster speak plain text, and the new one takes only TLS: set "insecure: true" there; nothing was done';
 
-/** Its part of the OpenAPI document. */
+/** Returns the OpenAPI path item. */
 export function tokenPath(problems: Problems): object {
   const content = (name: string) => ({
     'application/json': { schema: { $ref: `#/components/schemas/${name}` } },

@@ -1,9 +1,10 @@
 /**
- * Keys in addresses and in JSON. A key is any bytes: in an address percent-encoded, in JSON as text, or as base64
- * where the bytes are not UTF-8.
+ * Encoding of keys in URLs and JSON. A key is arbitrary bytes. It is percent-encoded in a URL; in JSON it is
+ * text, or base64 if it is not valid UTF-8.
  *
- * The router never sees a key. It would decode it as UTF-8, cut it at a length of its own, and take `%2F` for a
- * folder; so `rewriteKeyUrl` puts one fixed word in its place, and `keyOfUrl` reads the address as it came.
+ * The router never sees a key, because it would decode it as UTF-8, apply its own length limit, and treat
+ * `%2F` as a path separator. `rewriteKeyUrl` replaces the key with a placeholder, and `keyOfUrl` parses the
+ * original URL.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -15,9 +16,9 @@ import { Problem } from './problem.ts';
 const keysPath = '/v1/keys/';
 export const POLICIES_PATH = '/v1/policies/';
 
-/** Where the router, below `/v1`, has requests for one key. */
+/** The rewritten route, under `/v1`, of requests for a single key. */
 export const KEY_ROUTE = '/keys/-';
-/** And for the policy of one prefix, which may be any bytes too. */
+/** The same for the policy of a prefix, which is also arbitrary bytes. */
 export const POLICY_ROUTE = '/policies/-';
 
 function pathEnd(url: string): number {
@@ -25,7 +26,10 @@ function pathEnd(url: string): number {
   return end < 0 ? url.length : end;
 }
 
-/** An address as proxies are sent it, `http://host/path`: without what stands before the path, and that host. */
+/**
+ * Splits an absolute-form URL (`http://host/path`, as sent to proxies) into host and path. Other URLs have no
+ * host.
+ */
 export function splitUrl(url: string): { readonly path: string; readonly host: string | undefined } {
   const host = /^https?:\/\/([^/?#]*)/i.exec(url);
   if (host === null) return { path: url, host: undefined };
@@ -33,7 +37,7 @@ export function splitUrl(url: string): { readonly path: string; readonly host: s
   return { path: path.startsWith('/') ? path : `/${path}`, host: host[1]! };
 }
 
-/** The address that the router is to see. */
+/** Returns the URL for the router, with a placeholder for the key or prefix. */
 export function rewriteKeyUrl(url: string): string {
   const { path } = splitUrl(url);
   if (path.startsWith(POLICIES_PATH)) return `/v1${POLICY_ROUTE}${path.slice(pathEnd(path))}`;
@@ -41,9 +45,9 @@ export function rewriteKeyUrl(url: string): string {
 }
 
 /**
- * The key of an address as it came over the wire: all after `/v1/keys/`, its percent-encoding undone.
- * @throws Problem `invalid` for no key, or a percent sign without two hex digits; `no-such-page` for
- *   `/%761/keys/-`, which only the router takes for the same
+ * Returns the key in the original URL: everything after `/v1/keys/`, percent-decoded.
+ * @throws Problem `invalid` if the key is empty or its percent-encoding is malformed; `no-such-page` for a
+ *   path such as `/%761/keys/-`, which matches the route only after decoding
  */
 export function keyOfUrl(url: string): ByteString {
   const { path } = splitUrl(url);
@@ -60,7 +64,7 @@ export function keyOfUrl(url: string): ByteString {
   return pathDecoded(encoded);
 }
 
-/** The bytes of a part of a path. @throws Problem `invalid` for a percent sign without two hex digits */
+/** Percent-decodes part of a path. @throws Problem `invalid` for a percent sign without two hex digits */
 export function pathDecoded(encoded: string): ByteString {
   const bytes = percentDecoded(encoded);
   if (bytes === undefined) {
@@ -78,32 +82,33 @@ export function base64Of(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('base64');
 }
 
-/** The bytes of strict base64, or undefined: Node.js itself would skip what it does not know. */
+/** Decodes canonical base64, or returns undefined. Node.js alone would skip invalid characters. */
 export function bytesOfBase64(text: string): Uint8Array | undefined {
   const bytes = Buffer.from(text, 'base64');
   return bytes.toString('base64') === text ? bytes : undefined;
 }
 
 /**
- * The bytes of a text out of JSON.
- * @param name of the member that holds it
- * @throws Problem `invalid` for half of a surrogate pair: UTF-8 has no bytes for it, and all would become one
+ * Encodes a JSON string as UTF-8.
+ * @param name the field's name, for the error message
+ * @throws Problem `invalid` for a lone surrogate, because all of them would encode to the same replacement
+ *   character
  */
 export function bytesOfText(text: string, name: string): Uint8Array {
   if (text.isWellFormed()) return utf8Bytes(text);
   throw new Problem('invalid', `${name} holds half of a surrogate pair, which has no UTF-8`, 'fail');
 }
 
-/** A key as JSON says it. */
+/** The JSON representation of a key. */
 export interface KeyJson {
   readonly key?: string | undefined;
   readonly keyBase64?: string | undefined;
 }
 
 /**
- * A key that a request names, as nodes know it.
- * @param db the database of the request
- * @throws Problem `invalid`
+ * Returns the stored form of a key, with its database prefix.
+ * @param db the request's database
+ * @throws Problem `invalid` if the key starts with a reserved prefix
  */
 export function storedKey(key: ByteString, db = 0): ByteString {
   if (databaseOf(key) !== 0) {
@@ -112,14 +117,14 @@ export function storedKey(key: ByteString, db = 0): ByteString {
   return databasePrefix(db) + key;
 }
 
-/** @param key as nodes know it */
+/** @param key in stored form */
 export function keyJson(key: ByteString): KeyJson {
   const bytes = bytesOf(keyInDatabase(key));
   const text = textOf(bytes);
   return text === undefined ? { keyBase64: base64Of(bytes) } : { key: text };
 }
 
-/** @throws Problem `invalid` unless there is just one of the two, and base64 is right */
+/** @throws Problem `invalid` unless exactly one of the two fields is set and is well formed */
 export function keyOfJson({ key, keyBase64 }: KeyJson): ByteString {
   if ((key === undefined) === (keyBase64 === undefined)) {
     throw new Problem('invalid', 'expected either key (text) or keyBase64');

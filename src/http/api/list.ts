@@ -1,10 +1,10 @@
 /**
- * `GET /v1/keys`: keys by prefix, a page at a time.
+ * `GET /v1/keys`: lists keys by prefix, one page at a time.
  *
- * The cluster keeps keys in the order of their slots, not of their text, so a listing walks all of them and shows
- * those with the prefix. A page does a bounded part of that walk (`roundsMax` scans) and then answers with what
- * it met: perhaps nothing, and a cursor to go on from. Only a prefix with a whole hash tag (`{user:7}:`) names its
- * slot, and is found at once. A key that is there during the whole listing is listed; one may be listed twice.
+ * Keys are ordered by slot, not lexicographically, so a listing scans all keys and filters them. Each page
+ * does a bounded amount of work (`scansMax` scans) and returns the matches, possibly none, with a cursor. A
+ * prefix that contains a complete hash tag (`{user:7}:`) determines its slot, so only that slot is scanned. A
+ * key that exists throughout the listing is returned at least once.
  */
 
 import type { FastifyInstance, FastifyRequest } from 'fastify';
@@ -21,12 +21,12 @@ import { optionsOf } from './request-options.ts';
 import { checked, LIST_LIMIT_DEFAULT, type ListQuery, QUERIES } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 
-/** Scans that one page may cost. */
+/** Limit on the scans for one page. */
 const roundsMax = 16;
-/** Keys that one scan is to meet at most: more than are wanted, where a prefix leaves most of them out. */
+/** Limit on the keys of one scan. Scans grow beyond the page size when the prefix filters out most keys. */
 const keysPerRound = 1000;
 const placesPerSlot = 2 ** 32;
-/** A page that was not given a time takes at most so long, milliseconds. */
+/** Default time limit for a page, in milliseconds. */
 const pageMsMax = 1000;
 
 interface Page {
@@ -34,7 +34,6 @@ interface Page {
   readonly cursor: string | null;
 }
 
-/** Adds the route. */
 export function addList(app: FastifyInstance, reception: Reception): void {
   app.get('/keys', async (request: FastifyRequest, reply) => {
     const page = await list(reception.of(request), checked(QUERIES.list, request.query, 'query'));
@@ -65,7 +64,7 @@ function prefixOf({ prefix, prefixBase64 }: ListQuery): ByteString {
   return byteString(bytes);
 }
 
-/** The part of the walk that can meet keys with a prefix: positions from and to. */
+/** Returns the half-open range of scan positions that can contain keys with the prefix. */
 function rangeOf(prefix: ByteString): readonly [number, number] {
   const open = prefix.indexOf('{');
   const close = prefix.indexOf('}', open);
@@ -74,7 +73,7 @@ function rangeOf(prefix: ByteString): readonly [number, number] {
   return [slot * placesPerSlot, (slot + 1) * placesPerSlot];
 }
 
-/** A key with its place on the walk. */
+/** A matching key and its scan position. */
 interface Met {
   readonly key: ByteString;
   readonly position: number;
@@ -98,27 +97,27 @@ async function list(node: UserNode, query: ListQuery): Promise<Page> {
     try {
       page = await scan(node, position, count, { ...options, timeoutMs: Math.max(1, timeoutMs) }, query.db);
     } catch (error) {
-      // What was met is shown, and the next page says what is wrong if it still is.
+      // Return the matches so far. If the error persists, the next page reports it.
       if (met.length === 0) throw error;
       break;
     }
     for (const { key } of page.entries) if (key.startsWith(prefix)) met.push(metAt(key));
     position = page.cursor === 0 ? end : page.cursor;
     if (position >= end) break;
-    // Few of those met have the prefix, or the next round would not be needed.
+    // Few keys matched the prefix, so scan more at a time.
     count = Math.min(keysPerRound, count * 4);
   }
   return pageOf(met, limit, position >= end ? undefined : position, prefix);
 }
 
 /**
- * The first keys of those met.
- * @param next where the walk goes on after all that were met; undefined at its end
+ * Builds a page from the first `limit` matches.
+ * @param next the scan position after all matches; undefined if the scan is complete
  */
 function pageOf(met: Met[], limit: number, next: number | undefined, prefix: ByteString): Page {
   met.sort((a, b) => a.position - b.position);
   let shown = Math.min(limit, met.length);
-  // Keys at one position cannot be told apart by a cursor: they go on the same page, hash collisions as they are.
+  // A cursor cannot separate keys at the same position (hash collisions), so keep them on one page.
   while (shown > 0 && shown < met.length && met[shown]!.position === met[shown - 1]!.position) shown++;
   const position = shown < met.length ? met[shown]!.position : next;
   return {

@@ -1,8 +1,8 @@
 /**
- * Kinds of values. What is stored is bytes, the same that a Redis client sees; a row has no place for a content
- * type, and none is guessed at when it is written. So the reader says what it wants to see, by `?as=` or `Accept`,
- * and who does not care is told `application/json` if the bytes are JSON, and else `application/octet-stream`.
- * Whatever the label, the body is the stored bytes (docs/reference/http.md).
+ * Content negotiation for values. Values are stored as the same bytes that a Redis client sees, without a
+ * content type. A reader selects a representation with `?as=` or `Accept`. By default a value is labelled
+ * `application/json` if it is valid JSON, and `application/octet-stream` otherwise. The body is always the
+ * stored bytes (docs/reference/http.md).
  */
 
 import { jsonOf, textOf } from '../../base/json.ts';
@@ -16,20 +16,22 @@ export const MEDIA_TYPES: Readonly<Record<Kind, string>> = {
   bytes: 'application/octet-stream',
 };
 
-/** What JSON may be larger than the value that is stored of it: blanks between tokens, bytes. */
+/** Allowance in bytes for whitespace in a JSON body, which is removed before the value is stored. */
 export const BLANK_BYTES_MAX: number = 16 * 1024;
 
-/** Larger values are not looked into unless the reader asks for JSON, bytes: it takes too long. */
+/**
+ * Larger values are checked for JSON only if the reader asks for nothing else, because parsing them is slow.
+ */
 const guessBytesMax = 1024 * 1024;
 
 /**
- * The text of JSON that was sent. A byte-order mark before it is overlooked, as RFC 8259 (8.1) allows: editors on
- * Windows write one.
- * @throws Problem `invalid` for another encoding than UTF-8
+ * Decodes a JSON request body. A leading byte-order mark is ignored, as RFC 8259 (8.1) allows, because
+ * Windows editors write one.
+ * @throws Problem `invalid` if the body is not UTF-8
  */
 export function sentJson(bytes: Uint8Array): string {
   const [first, second] = bytes;
-  // JSON holds no zero byte, so those of UTF-16 give it away where it has no mark.
+  // JSON contains no zero bytes, so they identify UTF-16 that has no byte-order mark.
   const isWide =
     first === 0 || second === 0 || (first === 0xff && second === 0xfe) || (first === 0xfe && second === 0xff);
   const text = isWide ? undefined : textOf(bytes);
@@ -38,7 +40,7 @@ export function sentJson(bytes: Uint8Array): string {
   throw new Problem('invalid', `${words}; nothing was done`, 'fail');
 }
 
-/** What JSON that was sent says. @throws Problem `invalid` */
+/** Parses the JSON text of a request. @throws Problem `invalid` */
 export function parsedJson(text: string): unknown {
   try {
     return JSON.parse(text);
@@ -49,9 +51,9 @@ export function parsedJson(text: string): unknown {
 }
 
 /**
- * JSON as it is stored: without the blanks between its tokens, and otherwise to the letter, so that long
- * numbers, the order of keys and escapes stay what the writer wrote.
- * @throws Problem `invalid` for what is not JSON in UTF-8
+ * Returns JSON in stored form: whitespace between tokens is removed and everything else is verbatim, which
+ * preserves large numbers, key order and escapes.
+ * @throws Problem `invalid` if the bytes are not JSON in UTF-8
  */
 export function compactJson(bytes: Uint8Array): Uint8Array {
   const text = sentJson(bytes);
@@ -60,13 +62,15 @@ export function compactJson(bytes: Uint8Array): Uint8Array {
   return withoutBlanks(isMarked ? bytes.subarray(3) : bytes);
 }
 
-/** The first of its three bytes in UTF-8. */
+/** The first of the three bytes of a UTF-8 byte-order mark. */
 const byteOrderMark = 0xef;
 const quote = 0x22;
 const backslash = 0x5c;
 const space = 0x20;
 
-/** JSON without what is blank outside of strings: the only bytes up to a space that it may have. */
+/**
+ * Removes whitespace outside strings. In valid JSON, every byte up to 0x20 outside a string is whitespace.
+ */
 function withoutBlanks(json: Uint8Array): Uint8Array {
   const compact = new Uint8Array(json.length);
   let length = 0;
@@ -86,7 +90,7 @@ interface Range {
   readonly quality: number;
 }
 
-/** The header `Accept` as a list; what cannot be understood is left out. */
+/** Parses an `Accept` header, skipping malformed entries. */
 function rangesOf(accept: string): readonly Range[] {
   const ranges: Range[] = [];
   for (const part of accept.split(',')) {
@@ -99,7 +103,7 @@ function rangesOf(accept: string): readonly Range[] {
   return ranges;
 }
 
-/** How much a reader wants a type, by the most specific range that covers it. */
+/** Returns the quality value of the most specific range that matches `type`. */
 function qualityOf(type: string, ranges: readonly Range[]): number {
   for (const word of [type, `${type.slice(0, type.indexOf('/'))}/*`, '*/*']) {
     const range = ranges.find((each) => each.type === word);
@@ -116,10 +120,10 @@ function isOfKind(value: Uint8Array, kind: Kind): boolean {
 }
 
 /**
- * As what a value is shown.
- * @param as what the reader asked for by name
- * @param accept the header of that name
- * @throws Problem `not-acceptable` if it is not that
+ * Chooses the representation of a value.
+ * @param as the `as` query parameter
+ * @param accept the `Accept` header
+ * @throws Problem `not-acceptable` if the value fits none of the requested representations
  */
 export function kindOf(value: Uint8Array, as: Kind | undefined, accept: string | undefined): Kind {
   if (as !== undefined) {

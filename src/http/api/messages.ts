@@ -1,14 +1,15 @@
 /**
- * `/v1/messages`: publish and subscribe over HTTP. `GET` is a stream of server-sent events, which a page reads by `EventSource`;
- * `POST` publishes its body.
+ * `/v1/messages`: publish/subscribe over HTTP. `GET` returns a stream of server-sent events, which a browser
+ * reads with `EventSource`. `POST` publishes its body.
  *
  * ```
  * GET /v1/messages?channel=news&pattern=chat:*
+ *
  * data: {"channel":"news","text":"hello"}
  * ```
  *
- * The answer begins when the subscription does. It has no end, so the limits of time do not apply to it, and it has a limit of
- * its own for how many there are. A reader that falls behind is cut off, as on the Redis port.
+ * The response starts once the subscription is active. Streams are exempt from the response time limit and
+ * have their own concurrency limit. A subscriber that falls behind is disconnected, as on the Redis port.
  */
 
 import { PassThrough } from 'node:stream';
@@ -32,16 +33,19 @@ import { Problem, type ProblemCode } from './problem.ts';
 import { checked } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 
-/** Below `/v1`. */
+/** Relative to `/v1`. */
 export const MESSAGES_ROUTE = '/messages';
 
-/** Streams at a time: a connection each, of those that the port takes. */
+/** Limit on open streams. Each also counts against the server's connection limit. */
 const streamsMax = 512;
-/** What a reader may leave unread, bytes. */
+/** Limit on the bytes buffered for a slow subscriber. */
 const unreadBytesMax = 4 * 1024 * 1024;
-/** A comment goes out so often, milliseconds: proxies close what is silent, and we what cannot be written to. */
+/**
+ * Interval of keep-alive comments, in milliseconds. They stop proxies from closing an idle stream, and detect
+ * dead connections.
+ */
 const commentMs = 15_000;
-/** The longest channel, as on the Redis port. */
+/** Limit on the length of a channel name, as on the Redis port. */
 const channelBytesMax = 65_000;
 
 const several = z.union([z.string(), z.array(z.string())]).optional();
@@ -52,7 +56,6 @@ export const PUBLISHED: z.ZodType<{ readonly receivers: number }> = z.object({
   receivers: z.int().min(0).meta({ description: 'Subscriptions that it was handed to, on all nodes.' }),
 });
 
-/** Adds the routes. */
 export function addMessages(app: FastifyInstance, reception: Reception): void {
   const streams = { count: 0 };
   app.get(MESSAGES_ROUTE, { exposeHeadRoute: false }, (request, reply) =>
@@ -127,7 +130,7 @@ function subscribed(
 ): Promise<void> {
   return new Promise((resolve, reject) => {
     node.subscribe(kind, names, subscriber, (error: CodedError | undefined) => {
-      // The reader went away while other nodes were told.
+      // The client disconnected while the subscription was being announced to other nodes.
       if (stream.destroyed) node.unsubscribe(kind, names, subscriber);
       if (error === undefined) resolve();
       else reject(error);
@@ -135,13 +138,14 @@ function subscribed(
   });
 }
 
-/** Messages as the text of server-sent events. */
+/** Formats messages as server-sent events. */
 class MessageStream extends PassThrough {
   readonly #comments: NodeJS.Timeout;
 
   constructor() {
     super();
-    // Headers leave with the first bytes. Who is cut off misses what comes until they are back: soon.
+    // The first write sends the headers. The reconnect delay is short because a disconnected client misses
+    // messages.
     this.write('retry: 1000\n\n');
     this.#comments = setInterval(() => this.write(':\n\n'), commentMs).unref();
   }
@@ -151,7 +155,7 @@ class MessageStream extends PassThrough {
     const pattern = kind === TOPIC_PATTERN ? [['pattern', JSON.stringify(textOf(bytes(name)))] as const] : [];
     const names = keyFields(channel).map(([field, json]) => [field.replace('key', 'channel'), json] as const);
     const data = objectText([...names, ...pattern, payloadField(payload)]);
-    // JSON may stand in several lines, and each is a line of data.
+    // JSON may span several lines, and each needs its own `data:` prefix.
     this.write(`data: ${data.replace(/\r\n|\r|\n/g, '\ndata: ')}\n\n`);
     if (this.writableLength + this.readableLength > unreadBytesMax) this.destroy();
   }
@@ -166,7 +170,7 @@ function bytes(name: ByteString): Uint8Array {
   return Uint8Array.from(name, (char) => char.charCodeAt(0));
 }
 
-/** JSON as it is, other text as text, and the rest as base64. */
+/** Embeds JSON verbatim, other UTF-8 as `text`, and anything else as `base64`. */
 function payloadField(payload: Uint8Array): readonly [string, string] {
   const json = jsonOf(payload);
   if (json !== undefined) return ['value', json];
@@ -176,7 +180,7 @@ function payloadField(payload: Uint8Array): readonly [string, string] {
 
 type Json = Readonly<Record<string, unknown>>;
 
-/** What the OpenAPI document says of it. */
+/** Returns the OpenAPI path item. */
 export function messagesPath(problems: (...codes: readonly ProblemCode[]) => Json): Json {
   const names = (name: string, description: string): Json => ({
     name,

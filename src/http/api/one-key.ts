@@ -1,15 +1,15 @@
 /**
- * `GET | HEAD | PUT | DELETE /v1/keys/{key}`: one key.
+ * `GET | HEAD | PUT | DELETE /v1/keys/{key}`: operations on a single key.
  *
- * | Answer | When                                                                                        |
- * |--------|---------------------------------------------------------------------------------------------|
- * | 200    | the value, as stored; its causal context in `ETag` and `Dure-Context`                       |
- * | 300    | several siblings, all of them in the body; write one with `If-Match` to replace them        |
- * | 304    | the reader has what is there already                                                        |
- * | 412    | the key is not as `If-Match` or `If-None-Match` says                                        |
- * | 404    | no such key; `Dure-Context` says what was seen of it all the same                           |
- * | 201    | created (`If-None-Match: *`)                                                                |
- * | 204    | written, or deleted                                                                         |
+ * | Status | Meaning                                                                          |
+ * |--------|----------------------------------------------------------------------------------|
+ * | 200    | the stored value, with its causal context in `ETag` and `Dure-Context`           |
+ * | 201    | created (`If-None-Match: *`)                                                     |
+ * | 204    | written or deleted                                                               |
+ * | 300    | the body lists the key's siblings; a write with `If-Match` replaces them         |
+ * | 304    | the client's cached value is current                                             |
+ * | 404    | the key does not exist; `Dure-Context` still has the causal context of the read  |
+ * | 412    | the `If-Match` or `If-None-Match` precondition failed                            |
  */
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
@@ -36,7 +36,6 @@ import { expireAtOf, optionsOf } from './request-options.ts';
 import { type ConsistencyQuery, checked, type GetQuery, QUERIES } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 
-/** Adds the routes for one key. */
 export function addOneKey(app: FastifyInstance, reception: Reception): void {
   app.get(KEY_ROUTE, (request, reply) => get(reception.of(request), request, reply));
   app.put(KEY_ROUTE, { bodyLimit: reception.pairBytesMax + BLANK_BYTES_MAX }, (request, reply) =>
@@ -120,14 +119,17 @@ function conditionOfRequest({ headers }: FastifyRequest): Condition {
   return conditionOf({ ifMatch: headers['if-match'], ifNoneMatch: headers['if-none-match'] });
 }
 
-/** With the header `Dure-Context`: what the writer has seen, without making the write conditional on it. */
+/**
+ * Adds the `Dure-Context` header to the options. It gives the write a causal context without making it
+ * conditional.
+ */
 function optionsFor(node: UserNode, key: string, query: ConsistencyQuery, request: FastifyRequest): Options {
   const options = optionsOf(node, key, query);
   const context = headerOf(request, 'dure-context');
   return context === undefined ? options : { ...options, context: contextOfText(context) };
 }
 
-/** The bytes to store. @throws Problem */
+/** Returns the bytes to store. @throws Problem */
 function bytesOfRequest(request: FastifyRequest): Uint8Array {
   const { headers } = request;
   const encoding = headers['content-encoding'];
@@ -156,7 +158,7 @@ function bytesOfRequest(request: FastifyRequest): Uint8Array {
   return isJson(headers['content-type']) ? compactJson(body) : body;
 }
 
-/** Whether a body is said to be JSON. @throws Problem for JSON in another encoding than UTF-8 */
+/** Returns true if the content type is JSON. @throws Problem if its charset is not UTF-8 */
 export function isJson(contentType: string | undefined): boolean {
   const [type = '', ...parameters] = (contentType ?? '')
     .toLowerCase()

@@ -1,6 +1,6 @@
 /**
- * The OpenAPI document (3.1), put together from the schemas that the routes check with (`schemas.ts`) and the
- * table of errors (`problem.ts`).
+ * Generates the OpenAPI 3.1 document from the schemas that validate requests (`schemas.ts`) and the table of
+ * errors (`problem.ts`).
  */
 
 import { z } from 'zod';
@@ -13,10 +13,10 @@ import { PROBLEM_KINDS, PROBLEM_TYPE, type ProblemCode } from './problem.ts';
 import { BODIES, QUERIES } from './schemas.ts';
 import { TOPOLOGY_SCHEMAS, topologyPaths } from './topology-schemas.ts';
 
-/** A JSON value of the document. */
+/** A JSON object in the document. */
 type Json = Readonly<Record<string, unknown>>;
 
-/** @param io `input` where what may be left out has a default */
+/** @param io with `input`, fields that have a default are optional */
 function schemaOf(schema: z.ZodType, io: 'input' | 'output' = 'output'): Json {
   const { $schema: _, ...json } = z.toJSONSchema(schema, { target: 'draft-2020-12', io });
   return json;
@@ -30,7 +30,7 @@ const topologySchemas: Json = {
   ),
 };
 
-/** The parameters in a query schema. */
+/** Converts a query schema into OpenAPI parameters. */
 function parametersOf(schema: z.ZodType): readonly Json[] {
   const properties = schemaOf(schema).properties as Readonly<Record<string, Json>>;
   return Object.entries(properties).map(([name, { description, example, ...rest }]) => ({
@@ -107,7 +107,7 @@ function problems(...codes: readonly ProblemCode[]): Readonly<Record<string, Jso
   );
 }
 
-/** Errors that any route gives. */
+/** Errors that any route can return. */
 const anywhere: readonly ProblemCode[] = [
   'invalid',
   'unauthorized',
@@ -118,7 +118,7 @@ const anywhere: readonly ProblemCode[] = [
   'overloaded',
   'internal',
 ];
-/** Errors of a node that asks others. */
+/** Errors of routes that coordinate a request with other nodes. */
 const asking: readonly ProblemCode[] = [
   'quorum-unreachable',
   'deadline-exceeded',
@@ -255,7 +255,7 @@ const transactionsPath: Json = {
   },
 };
 
-/** The document of one node. */
+/** Returns the OpenAPI document for this node's configuration. */
 export function openApiDocument(parts: {
   readonly node: NodeApi;
   readonly version: string;

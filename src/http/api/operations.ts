@@ -1,10 +1,10 @@
 /**
- * The three things that can be done to a key, as promises: what single requests and batches share.
+ * Promise-based read, write and delete of a key, shared by single-key requests and batches.
  *
- * A conditional write is one of two things. Under policy `siblings` the context says which siblings the write
- * replaces; those it has not seen stay beside it, so it cannot fail for having come too late. Under
- * `last-write-wins` it is a compare-and-set at the coordinator of the key, worth what read-modify-writes are
- * worth (docs/concepts/guarantees.md).
+ * A write with an ETag depends on the policy. Under `siblings` the context determines which siblings the
+ * write replaces. Unseen siblings remain, so a stale context does not fail the write. Under `last-write-wins`
+ * it is a compare-and-set at the key's coordinator, with the same guarantees as any read-modify-write
+ * (docs/concepts/guarantees.md).
  */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
@@ -20,10 +20,10 @@ import type { Condition } from './etag.ts';
 import { Problem } from './problem.ts';
 import type { UserNode } from './user-node.ts';
 
-/** Options of a request with the policy that applies. */
+/** Request options with the effective policy. */
 export type Options = RequestOptions & { readonly policy: Policy };
 
-/** What a key holds; a collection is a value in JSON. */
+/** Reads a key's versions. A collection is returned as one JSON value. */
 export function readVersions(node: UserNode, key: ByteString, options: Options): Promise<Versions> {
   return new Promise((resolve, reject) => {
     readShown(node, key, options, (error, read) => (error === undefined ? resolve(read!) : reject(error)));
@@ -52,7 +52,7 @@ function update(
   });
 }
 
-/** The words of this error are for Redis clients; those of HTTP have other means. */
+/** Rewords the `siblings` error for HTTP clients, because the original names Redis commands. */
 export function sayingHttp(error: CodedError): Error {
   if (error.code !== 'siblings' || error.outcome === 'unknown') return error;
   return new Problem(
@@ -67,8 +67,8 @@ function isSiblings({ policy }: Options): boolean {
 }
 
 /**
- * Whether a write may be done twice: one that is conditional would find its own first time, and one under
- * `siblings` would stand beside it.
+ * Returns true if the write can safely be applied twice. A repeated conditional write would fail on its own
+ * first attempt, and under `siblings` it would add a second sibling.
  */
 export function isRepeatable(condition: Condition, options: Options): boolean {
   return condition.kind === 'any' && !isSiblings(options);
@@ -79,14 +79,14 @@ function changed(why: string): Problem {
 }
 
 const changedSince = 'the key changed since it was read';
-/** Options of compare-and-set: only if a value is there. */
+/** The compare-and-set flag that requires a live value. */
 const ifAlive = bytesOf('X');
 const missing = 'the key is not there';
 
 export const UNMATCHABLE: string =
   'If-Match names no ETag of this key: weak ones (W/"…", which proxies that compress make of them) never match; send the Dure-Context of the answer in their place';
 
-/** Whether a context is of this key, and whole. */
+/** Returns true if the context is intact and belongs to this key. */
 function isOfKey(key: ByteString, context: Uint8Array): boolean {
   try {
     decodeContext(rowKeyOf(key), context, Number.POSITIVE_INFINITY);
@@ -97,9 +97,9 @@ function isOfKey(key: ByteString, context: Uint8Array): boolean {
 }
 
 /**
- * The context that a write is to go over. Of several it is the one that the key has now, which a read tells: a
- * compare-and-set takes one.
- * @throws Problem `precondition-failed` if there is none
+ * Returns the context for a conditional write. Compare-and-set takes one context, so if the request lists
+ * several, this reads the key to find the current one.
+ * @throws Problem `precondition-failed` if none matches
  */
 async function contextOf(
   node: UserNode,
@@ -107,7 +107,7 @@ async function contextOf(
   { contexts, alive }: Extract<Condition, { kind: 'seen' }>,
   options: Options,
 ): Promise<Uint8Array> {
-  // A bare context was copied by hand: the node tells what is wrong with it.
+  // A bare context is not filtered, so that the node reports what is wrong with a miscopied one.
   const [first, ...others] = alive ? contexts.filter((each) => isOfKey(key, each)) : contexts;
   if (first === undefined) throw changed(UNMATCHABLE);
   if (others.length === 0) return first;
@@ -121,7 +121,7 @@ async function contextOf(
   return found;
 }
 
-/** Writes a value. @throws Problem `precondition-failed` if the key is not as expected; CodedError */
+/** Writes a value. @throws Problem `precondition-failed`; CodedError */
 export async function putValue(
   node: UserNode,
   key: ByteString,
@@ -155,9 +155,10 @@ export async function putValue(
 }
 
 /**
- * Deletes a key. Without a condition it is blind under `last-write-wins`; under `siblings` a blind delete would
- * have seen nothing and so delete nothing, hence it deletes what its coordinator sees.
- * @throws Problem `precondition-failed` if the key is not as expected; CodedError
+ * Deletes a key. Under `last-write-wins` an unconditional delete is a blind write. Under `siblings` a blind
+ * delete would have an empty context and delete nothing, so it deletes the siblings that its coordinator
+ * reads.
+ * @throws Problem `precondition-failed`; CodedError
  */
 export async function deleteKey(
   node: UserNode,

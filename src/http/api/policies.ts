@@ -1,10 +1,10 @@
 /**
- * `GET /v1/policies`, `PUT | DELETE /v1/policies/{prefix}`: the policies of key prefixes, seen and changed while
- * the cluster runs.
+ * `GET /v1/policies` and `PUT | DELETE /v1/policies/{prefix}`: lists and changes the policies of key prefixes
+ * at run time.
  *
- * The prefix stands in the address as a key does (`key.ts`), the empty one, of the default, as
- * `/v1/policies/`. A change is answered when it is durable at every member that is reached; who was missed is
- * told, and learns it when it is reached again.
+ * The prefix is encoded in the URL like a key (`key.ts`); `/v1/policies/` addresses the default policy. The
+ * response to a change is sent once it is durable on every reachable member. It lists the other members,
+ * which receive the change when they are reachable again.
  */
 
 import type { FastifyInstance, FastifyRequest } from 'fastify';
@@ -29,53 +29,54 @@ import type { UserNode } from './user-node.ts';
 
 const bodyBytesMax = 4096;
 
-/** A prefix as JSON says it: as text, or as base64 where it is not UTF-8. */
+/** The JSON representation of a prefix: text, or base64 if it is not valid UTF-8. */
 export interface PrefixJson {
   readonly prefix?: string;
   readonly prefixBase64?: string;
-  /** Left out for 0. */
+  /** Omitted for database 0. */
   readonly db?: number;
 }
 
-/** A policy in words and in numbers. */
+/** A policy, both as text and as separate fields. */
 export interface ShownPolicy extends PolicyView {
-  /** In the words that it can be set by. */
+  /** In the syntax accepted when setting a policy. */
   readonly policy: string;
 }
 
-/** A policy in force. */
+/** A policy in effect. */
 export interface PolicyJson extends PrefixJson, ShownPolicy {
   readonly origin: PolicyEntry['origin'];
-  /** When it was set, by the clock of the node that took it; left out unless it was set at run time. */
+  /**
+   * When the policy was set, by the clock of the node that accepted it. Present only for run-time policies.
+   */
   readonly setAt?: string;
 }
 
-/** What `GET /v1/policies` answers. */
+/** The response to `GET /v1/policies`. */
 export interface PoliciesAnswer {
   readonly node: string;
-  /** N. */
+  /** The replication factor N. */
   readonly replicas: number;
-  /** By prefix; the default first. */
+  /** Sorted by prefix, so the default is first. */
   readonly policies: readonly PolicyJson[];
-  /** By which it can be told from a node that knows or does otherwise. */
+  /** Fingerprints for detecting nodes whose policies differ. */
   readonly known?: PoliciesStatus;
 }
 
-/** What a change is answered with. */
+/** The response to a policy change. */
 export interface PolicyChangeAnswer extends PrefixJson, PolicyChange {
-  /** What was set; left out of a DELETE. */
+  /** The policy that was set; omitted for DELETE. */
   readonly policy?: string;
 }
 
-/** What a change with `?plan=true` is answered with: nothing was changed. */
+/** The response to a dry run (`?plan=true`), which changes nothing. */
 export interface PolicyPlan extends PrefixJson {
-  /** What such keys go by now. */
+  /** The current policy for the prefix. */
   readonly now: ShownPolicy;
-  /** Left out of a DELETE. */
+  /** Omitted for DELETE. */
   readonly next?: ShownPolicy;
 }
 
-/** Adds the routes. */
 export function addPolicies(app: FastifyInstance, reception: Reception): void {
   app.get('/policies', (request, reply) => {
     const { db } = checked(POLICY_QUERY, request.query, 'query');
@@ -89,7 +90,7 @@ export function addPolicies(app: FastifyInstance, reception: Reception): void {
   );
 }
 
-/** @param db all databases if left out */
+/** @param db all databases if undefined */
 function answerOf(node: UserNode, db: number | undefined): PoliciesAnswer {
   const { policies: known } = node.status();
   const entries = node.policies().filter(({ prefix }) => db === undefined || databaseOf(prefix) === db);
@@ -137,7 +138,7 @@ async function change(
     const next = policy === undefined ? {} : { next: shownPolicy(policy, replicaCount) };
     return { ...prefixJson(prefix), now, ...next };
   }
-  // Setting it twice is setting it; what was unset cannot be unset again, and says so.
+  // Safe to retry: setting is idempotent, and unsetting a second time only returns an error.
   markRepeatable(request);
   return new Promise((resolve, reject) => {
     node.setPolicy(prefix, policy, (error, done) => {
@@ -150,7 +151,10 @@ async function change(
   });
 }
 
-/** The prefix in an address: all after `/v1/policies/`; empty for the default. @throws Problem `invalid` */
+/**
+ * Returns the prefix in a URL: everything after `/v1/policies/`, which is empty for the default. @throws
+ * Problem `invalid`
+ */
 function prefixOfUrl(url: string): ByteString {
   const { path } = splitUrl(url);
   if (!path.startsWith(POLICIES_PATH)) {
@@ -162,7 +166,10 @@ function prefixOfUrl(url: string): ByteString {
   return pathDecoded(path.slice(POLICIES_PATH.length).split('?', 1)[0]!);
 }
 
-/** The policy in a body: words as plain text, words or an object as JSON. @throws Problem, CodedError */
+/**
+ * Parses the policy in a body: a plain-text policy string, or a JSON string or object. @throws Problem,
+ * CodedError
+ */
 function policyOf({ headers, body }: FastifyRequest, n: number): Policy {
   const text = sentJson((body as Uint8Array | undefined) ?? BYTES_EMPTY);
   if (isJson(headers['content-type'])) return policyFromValue(parsedJson(text), n);

@@ -1,18 +1,16 @@
-/**
- * What the routes of policies (`policies.ts`) take and answer, as schemas, and their part of the OpenAPI document.
- */
+/** Request and response schemas of the policy routes (`policies.ts`), and their OpenAPI paths. */
 
 import { z } from 'zod';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import type { ProblemCode } from './problem.ts';
 import { whole } from './schemas.ts';
 
-/** A JSON value of the document. */
+/** A JSON object in the document. */
 type Json = Readonly<Record<string, unknown>>;
 
 const database = whole(0, DATABASE_COUNT - 1, 'The database of the prefix; 0 if left out.').optional();
 
-/** The database of a prefix; another parameter is a mistake. */
+/** Accepts only the database of the prefix; other parameters are errors. */
 export const POLICY_QUERY: z.ZodType<{ readonly db?: number | undefined }> = z.strictObject({
   db: database,
 });
@@ -108,7 +106,7 @@ export interface PolicySchemas {
   readonly PolicyPlan: z.ZodType;
 }
 
-/** Bodies, by their names in the document. */
+/** Body schemas, by their names in the OpenAPI document. */
 export const POLICY_SCHEMAS: PolicySchemas = {
   Policies: z.object({
     node: z.string(),
@@ -147,9 +145,9 @@ const planParameter: Json = {
 };
 
 /**
- * The paths of the document.
- * @param problems makes the answers that are errors
- * @param asking errors of a node that asks others
+ * Returns the OpenAPI paths.
+ * @param problems builds the error responses
+ * @param coordinatorErrors errors of routes that involve other nodes
  * @param query the parameters of `POLICY_QUERY`
  */
 export function policyPaths(

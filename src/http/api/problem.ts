@@ -1,13 +1,14 @@
 /**
- * Errors of the data API: one table from codes to HTTP, and the body that says what happened
+ * Errors of the data API: the table that maps error codes to HTTP statuses, and the response body
  * (`application/problem+json`, RFC 9457).
  *
- * `outcome` tells whether the data were changed (`unknown`: perhaps); that is never left to guessing from the status.
+ * `outcome` states whether data was changed (`unknown` if it may have been), so clients never need to infer
+ * that from the status.
  */
 
 import { CodedError, type ErrorCode, type Outcome } from '../../base/errors.ts';
 
-/** Codes that only HTTP has, beside those of `src/base/errors.ts`. */
+/** HTTP-specific error codes, in addition to those in `src/base/errors.ts`. */
 export type HttpCode =
   | 'not-found'
   | 'no-such-page'
@@ -32,7 +33,7 @@ export type ProblemCode = ErrorCode | HttpCode;
 interface ProblemKind {
   readonly status: number;
   readonly title: string;
-  /** The same request may succeed later, or at another node. */
+  /** The same request may succeed later or on another node. */
   readonly retryable: boolean;
 }
 
@@ -40,7 +41,10 @@ function kind(status: number, title: string, retryable = false): ProblemKind {
   return { status, title, retryable };
 }
 
-/** Every code, its status, and whether trying again can help. docs/reference/http.md shows this table. */
+/**
+ * The status and title of every code, and whether a retry can help. docs/reference/http.md has the same
+ * table.
+ */
 export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   'quorum-unreachable': kind(503, 'Too few replicas can be reached', true),
   'deadline-exceeded': kind(504, 'The quorum did not answer in time', true),
@@ -78,20 +82,20 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
 
 export const PROBLEM_TYPE = 'application/problem+json';
 
-/** Seconds after which a client may try again. */
+/** The value of `Retry-After`. */
 const retryAfterSeconds = 1;
 
-/** An operation of a transaction that could not be done, from 0, and why. */
+/** A failed operation of a transaction: its zero-based index and the reason. */
 export interface FailedOperation {
   readonly operation: number;
   readonly detail: string;
 }
 
-/** What is thrown in this folder: a code of the table with the words for this case. */
+/** The error that HTTP handlers throw: a code from the table, with a message for this occurrence. */
 export class Problem extends Error {
   readonly code: ProblemCode;
   readonly outcome: Outcome;
-  /** Headers that go with it. */
+  /** Additional response headers. */
   readonly headers: Readonly<Record<string, string>>;
   readonly failed: readonly FailedOperation[] | undefined;
 
@@ -114,23 +118,24 @@ export class Problem extends Error {
   }
 }
 
-/** The body of an error. */
+/** The body of an error response. */
 export interface ProblemBody {
   readonly type: string;
   readonly title: string;
   readonly status: number;
   readonly detail: string;
   readonly code: ProblemCode;
-  /** What became of the data: `fail` nothing was written nor will be, `unknown` it may have been, `none` for a read. */
+  /**
+   * `fail`: nothing was or will be written. `unknown`: the write may have been applied. `none`: the request
+   * was a read.
+   */
   readonly outcome: Outcome;
-  /** Sending the same request again may help and does no harm. */
+  /** True if retrying the request is safe and may succeed. */
   readonly retryable: boolean;
   readonly failed?: readonly FailedOperation[];
 }
 
-/**
- * @param repeatable doing it twice is as good as once: decides whether an `unknown` outcome may be retried
- */
+/** @param idempotent whether the request may be retried after an `unknown` outcome */
 export function problemBody(
   { code, outcome, message, failed }: Pick<Problem, 'code' | 'outcome' | 'message'> & Partial<Problem>,
   repeatable: boolean,
@@ -148,14 +153,17 @@ export function problemBody(
   };
 }
 
-/** The same with the outcome that fits what was asked: a read writes nothing, and a write that did nothing failed. */
+/**
+ * Adjusts a problem's outcome to the request: it is always `none` for a read, and `none` becomes `fail` for a
+ * write.
+ */
 export function settledProblem(problem: Problem, isRead: boolean): Problem {
   const outcome = isRead ? 'none' : problem.outcome === 'none' ? 'fail' : problem.outcome;
   if (outcome === problem.outcome) return problem;
   return new Problem(problem.code, problem.message, outcome, problem.headers, problem.failed);
 }
 
-/** Headers of an error beside its type. */
+/** Returns the headers of an error response, except `Content-Type`. */
 export function problemHeaders(
   problem: Pick<Problem, 'code' | 'outcome'> & Partial<Problem>,
 ): Readonly<Record<string, string>> {
@@ -167,7 +175,7 @@ export function problemHeaders(
   };
 }
 
-/** Any error as a problem; undefined for one that is a bug of ours. */
+/** Converts an error into a problem. Returns undefined for an unexpected error, which is a bug. */
 export function problemOf(error: unknown): Problem | undefined {
   if (error instanceof Problem) return error;
   if (error instanceof CodedError) return new Problem(error.code, error.message, error.outcome);
@@ -184,7 +192,7 @@ export function problemOf(error: unknown): Problem | undefined {
     case 'FST_ERR_CTP_INVALID_CONTENT_LENGTH':
       return new Problem('invalid', 'the body is not as long as content-length says; nothing was done');
     default:
-      // Other mistakes of the client that Fastify finds: all with a status below 500.
+      // Any other client error that Fastify detects has a 4xx status.
       if (statusCode !== undefined && statusCode >= 400 && statusCode < 500) {
         return new Problem('invalid', `${message ?? 'the request cannot be understood'}; nothing was done`);
       }
@@ -194,7 +202,7 @@ export function problemOf(error: unknown): Problem | undefined {
 
 const repeatables: WeakSet<object> = new WeakSet();
 
-/** Notes that a request may be sent again even if its first time took effect. */
+/** Marks a request as safe to retry even if its first attempt took effect. */
 export function markRepeatable(request: object): void {
   repeatables.add(request);
 }

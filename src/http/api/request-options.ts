@@ -1,4 +1,4 @@
-/** From the query of a request to what a node is asked: policy, deadline, time to live. */
+/** Converts query parameters into request options: policy, timeout and TTL. */
 
 import type { ByteString } from '../../base/bytes.ts';
 import { checkPolicy, type Policy } from '../../coordinator/policy.ts';
@@ -8,21 +8,22 @@ import { Problem } from './problem.ts';
 import { type ConsistencyQuery, TIMEOUT_MS_MAX } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 
-/** A time to live in milliseconds. @throws Problem `invalid` */
+/** Parses a TTL into milliseconds. @throws Problem `invalid` */
 export function ttlMsOf(ttl: string): number {
   const ms = timeMs(ttl);
   if (ms !== undefined && ms >= 1 && ms <= POLICY_TTL_MS_MAX) return ms;
   throw new Problem('invalid', 'the time to live lies between 1ms and 36500d; nothing was written', 'fail');
 }
 
-/** Wall time from which on a value with this time to live is gone; 0 never. @throws Problem `invalid` */
+/** Returns the wall-clock expiry time for a TTL, or 0 if there is none. @throws Problem `invalid` */
 export function expireAtOf(node: UserNode, ttl: string | undefined): number {
   return ttl === undefined ? 0 : node.wall() + ttlMsOf(ttl);
 }
 
 /**
- * What the query says in place of a policy; undefined if nothing. R, W and quorum that it leaves open are those of `key`, and
- * conflicts and expiry stay open. @throws CodedError `invalid`
+ * Returns the policy override in the query, or undefined if there is none. R, W and the quorum type default
+ * to those of `key`. Conflict resolution and TTL stay unset unless the query specifies them.
+ * @throws CodedError `invalid`
  */
 function overrideOf(node: UserNode, key: ByteString, query: ConsistencyQuery): Policy | undefined {
   const { consistency, quorum } = query;
@@ -40,14 +41,14 @@ function overrideOf(node: UserNode, key: ByteString, query: ConsistencyQuery): P
   return policy;
 }
 
-/** The policy of a request: that of the key, with what the query says instead. @throws CodedError `invalid` */
+/** Returns the key's policy with the query's overrides applied. @throws CodedError `invalid` */
 export function policyOf(node: UserNode, key: ByteString, query: ConsistencyQuery): Policy {
   const own = node.policyOf(key);
   const override = overrideOf(node, key, query);
   return override === undefined ? own : { ...own, ...override };
 }
 
-/** The deadline that a query names, if it does. @throws Problem `invalid` */
+/** Returns the query's timeout, if it has one. @throws Problem `invalid` */
 function timeoutOf({ timeout }: ConsistencyQuery): Pick<RequestOptions, 'timeoutMs'> {
   if (timeout === undefined) return {};
   const timeoutMs = timeMs(timeout);
@@ -58,7 +59,7 @@ function timeoutOf({ timeout }: ConsistencyQuery): Pick<RequestOptions, 'timeout
   );
 }
 
-/** What a node is to be asked with. @throws CodedError `invalid` */
+/** Returns the options for a single-key request. @throws CodedError `invalid` */
 export function optionsOf(
   node: UserNode,
   key: ByteString,
@@ -67,7 +68,10 @@ export function optionsOf(
   return { policy: policyOf(node, key, query), ...timeoutOf(query) };
 }
 
-/** The same of a request on several keys: where the query says nothing, each key goes by its own policy. */
+/**
+ * Returns the options for a multi-key request. Without an override in the query, each key uses its own
+ * policy.
+ */
 export function sharedOptionsOf(node: UserNode, first: ByteString, query: ConsistencyQuery): RequestOptions {
   const policy = overrideOf(node, first, query);
   return { ...(policy === undefined ? {} : { policy }), ...timeoutOf(query) };

@@ -1,8 +1,8 @@
 /**
- * What requests to the data API may say and what answers hold, as schemas: the routes check with them, and the
- * OpenAPI document (`openapi.ts`) is made from the same ones, so that it cannot say anything else.
+ * Request and response schemas of the data API. The routes validate requests with them, and the OpenAPI
+ * document (`openapi.ts`) is generated from them, so the two cannot diverge.
  *
- * Unknown parameters are mistakes: `?tlt=30s` must not store a value for ever.
+ * Unknown parameters are errors: the typo `?tlt=30s` must not store a value that never expires.
  */
 
 import { z } from 'zod';
@@ -11,15 +11,15 @@ import type { KeyJson } from './key.ts';
 import type { Kind } from './media.ts';
 import { Problem } from './problem.ts';
 
-/** Operations of one batch, or of one transaction. */
+/** Limit on the operations of a batch or transaction. */
 export const BATCH_OPERATIONS_MAX = 128;
-/** Keys a page of a listing is asked for at most. */
+/** The largest `limit` of a key listing. */
 export const LIST_LIMIT_MAX = 1000;
 export const LIST_LIMIT_DEFAULT = 100;
-/** A request may ask for a deadline of at most so long, milliseconds. */
+/** The largest `timeout` of a request, in milliseconds. */
 export const TIMEOUT_MS_MAX = 30_000;
 
-/** The parameters that all routes take. */
+/** Query parameters common to all key routes. */
 export interface ConsistencyQuery {
   readonly db?: number | undefined;
   readonly consistency?: string | undefined;
@@ -51,7 +51,7 @@ interface GetOperation extends KeyJson {
   readonly siblings?: 'all' | 'newest' | undefined;
 }
 
-/** A value as an operation says it: one of these. */
+/** The value of an operation. Exactly one field must be set. */
 export interface SentValue {
   readonly value?: unknown;
   readonly text?: string | undefined;
@@ -94,18 +94,18 @@ interface CheckOperation extends KeyJson, SentValue {
   readonly ifNoneMatch?: '*' | undefined;
 }
 
-/** Sets a field of a hash, or removes it. */
+/** Sets or removes a hash field. */
 interface FieldOperation extends KeyJson, SentValue {
   readonly op: 'set' | 'unset';
   readonly field: string;
 }
 
-/** Adds a value to the end of a list or to a set, or removes it from a set. */
+/** Appends a value to a list, or adds it to or removes it from a set. */
 interface ElementOperation extends KeyJson, SentValue {
   readonly op: 'push' | 'add' | 'remove';
 }
 
-/** Takes the first value of a list. */
+/** Removes and returns the first element of a list. */
 interface ShiftOperation extends KeyJson {
   readonly op: 'shift';
   readonly as?: Kind | undefined;
@@ -125,7 +125,7 @@ export interface Transaction {
   readonly operations: readonly TransactionOperation[];
 }
 
-/** A whole number in a query. */
+/** Returns the schema of an integer query parameter. */
 export function whole(min: number, max: number, description: string): z.ZodType<number> {
   return z
     .string()
@@ -177,7 +177,7 @@ export interface Queries {
   readonly transaction: z.ZodType<ConsistencyQuery>;
 }
 
-/** Query parameters, a route each. */
+/** The query schema of each route. */
 export const QUERIES: Queries = {
   get: z.strictObject({ as: as.optional(), siblings: siblings.optional(), ...consistency }),
   put: z.strictObject({ ttl: ttl.optional(), ...consistency }),
@@ -320,7 +320,7 @@ export interface Bodies {
   readonly transactionAnswer: z.ZodType;
 }
 
-/** Bodies. */
+/** Schemas of request and response bodies. */
 export const BODIES: Bodies = {
   problem,
   siblings: z.object({ ...keyFields, context, siblings: z.array(z.object(version)) }),
@@ -357,19 +357,19 @@ export const BODIES: Bodies = {
   }),
 };
 
-/** What an object may have. */
+/** Returns the field names that an object schema allows. */
 function namesOf(schema: z.ZodType): string {
   const { shape = {} } = schema as { readonly shape?: object };
   return Object.keys(shape).join(', ');
 }
 
-/** What `schema` makes of what a client sent. @throws Problem `invalid` that names every mistake */
+/** Validates and parses client input. @throws Problem `invalid`, listing up to eight errors */
 export function checked<T>(schema: z.ZodType<T>, sent: unknown, where: string): T {
   const result = schema.safeParse(sent);
   if (result.success) return result.data;
   const mistakes = result.error.issues.slice(0, 8).map(({ code, path, message }) => {
     const place = path.map(String).join('.');
-    // A name that was sent may be as long as the body.
+    // Truncate, because a field name from the client can be as long as the body.
     const words = (place === '' ? message : `${place}: ${message}`).slice(0, 200);
     return code === 'unrecognized_keys' && place === '' ? `${words}, expected ${namesOf(schema)}` : words;
   });

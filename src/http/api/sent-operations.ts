@@ -1,6 +1,6 @@
 /**
- * Bodies that are a list of operations, `{"operations":[…]}`: those of batches and of transactions. The values in it stay to the
- * letter what was sent (`batch-text.ts`).
+ * Parses the `{"operations":[…]}` bodies of batches and transactions. Values are kept verbatim
+ * (`batch-text.ts`).
  */
 
 import type { FastifyRequest } from 'fastify';
@@ -16,19 +16,22 @@ import type { UserNode } from './user-node.ts';
 
 const bodyBytesMin = 2 * 1024 * 1024;
 
-/** Room for one pair at the limit, however it is written, and for many small ones. */
+/** Returns the body limit, which fits one maximum-size key and value in base64, or many small ones. */
 export function operationsBytesMax(pairBytesMax: number): number {
   return Math.max(bodyBytesMin, 2 * pairBytesMax + 64 * 1024);
 }
 
-/** Operations, and the values that those with a `value` have: its number in `values`. */
+/** Parsed operations. An operation's `value` field holds an index into `values`. */
 export interface SentOperations<T> {
   readonly operations: readonly T[];
-  /** As they are stored; undefined for one that is too large to be looked into. */
+  /** The values in stored form; undefined for one that is too large to parse. */
   readonly values: readonly (Uint8Array | undefined)[];
 }
 
-/** @param what is sent, for errors. @throws Problem `invalid`, `unsupported-media-type` */
+/**
+ * @param what `batch` or `transaction`, for error messages
+ * @throws Problem `invalid`, `unsupported-media-type`
+ */
 export function operationsOf<T>(
   node: UserNode,
   { headers, body }: FastifyRequest,
@@ -51,7 +54,10 @@ export function operationsOf<T>(
   };
 }
 
-/** The bytes that an operation names. @throws Problem `invalid` unless there is just one of `value`, `text`, `base64` */
+/**
+ * Returns an operation's value as bytes.
+ * @throws Problem `invalid` unless exactly one of `value`, `text` and `base64` is set; `pair-too-large`
+ */
 export function bytesOfOperation(
   node: UserNode,
   { value, text, base64 }: SentValue,

@@ -1,10 +1,10 @@
 /**
- * The topology as HTTP shows it: who the members are, what each owns now and after the change under way, and how
- * far this node has come with it. Made of one epoch, so that no answer mixes two.
+ * The JSON representation of the topology: the members, their shares before and after the change in progress,
+ * and this node's rebalancing progress. Each response describes a single epoch.
  *
- * A member is `owning` when it owns by both tables (or there is only one), `joining` when it will own after the
- * change, `leaving` when it did before, and `gone` when the change goes on without asking it: of those nothing is
- * known but what the table says.
+ * A member is `owning` if it is in both partition tables (or there is only one), `joining` if it is only in
+ * the new one, and `leaving` if it is only in the old one. It is `gone` if the change proceeds without it;
+ * then only its entry in the table is known.
  */
 
 import type { NodeApi } from '../../node/api/api.ts';
@@ -19,14 +19,14 @@ export interface TopologyMemberJson extends Shares {
   readonly state: MemberState;
   readonly zone: string;
   readonly weight: number;
-  /** Left out of those that are gone, as are the ports. */
+  /** Omitted for `gone` members, as are the ports. */
   readonly host?: string;
   readonly respPort?: number;
   readonly peerPort?: number;
   readonly httpPort?: number;
-  /** Whether this node hears it; left out of those that are gone. */
+  /** Whether this node can reach the member. Omitted for `gone` members. */
   readonly live?: boolean;
-  /** After the change; left out while there is none. */
+  /** The shares after the change in progress, if there is one. */
   readonly next?: Shares;
 }
 
@@ -42,7 +42,7 @@ export interface TopologyChangeJson {
   readonly gone: readonly string[];
   readonly epoch: number;
   readonly beganAt: string;
-  /** It was given up; left out otherwise. */
+  /** Present only if the change was cancelled. */
   readonly cancelled?: true;
 }
 
@@ -53,32 +53,31 @@ export interface ListsJson {
   readonly other?: readonly (readonly number[])[];
 }
 
-/** What `GET /v1/topology` and every change of it answer. */
+/** The response to `GET /v1/topology` and to every topology change. */
 export interface TopologyAnswer {
-  /** The node that answers. */
+  /** The responding node. */
   readonly node: string;
   readonly cluster: string;
   readonly epoch: number;
   readonly phase: TopologyPhase;
   readonly partitions: number;
-  /** N as wanted; there are fewer replicas where there are fewer members. */
+  /** The configured replication factor N. With fewer than N members there are fewer replicas. */
   readonly replicas: number;
-  /** The change under way, or the one that led to this epoch. */
+  /** The change in progress, or the one that produced this epoch. */
   readonly change?: TopologyChangeJson;
-  /** By id. */
+  /** Sorted by id. */
   readonly members: readonly TopologyMemberJson[];
   readonly zones: readonly ZoneJson[];
-  /** Of the node that answers. */
+  /** Rebalancing progress of the responding node. */
   readonly moves: MoveFigures;
   readonly lists?: ListsJson;
-  /** Of a change: what whoever asked for it should know, whole sentences; left out if there is nothing. */
+  /** Warnings about a requested change, as complete sentences. Omitted if there are none. */
   readonly warnings?: readonly string[];
-  /** The whole epoch as nodes exchange it, base64. */
+  /** The topology in the peer wire format, as base64. */
   readonly encoded?: string;
 }
 
-/** The answer without what must be asked for. */
-/** What everybody may know of a node. */
+/** The parts of a node that can be read without authentication. */
 type TopologyFacts = Pick<NodeApi, 'id' | 'clusterName' | 'topology' | 'replicas' | 'members' | 'moves'>;
 
 export function topologyAnswer(node: TopologyFacts): TopologyAnswer {
@@ -111,7 +110,7 @@ function membersJson(node: TopologyFacts): TopologyMemberJson[] {
     const addresses = { host, respPort, peerPort, httpPort, live: live.get(id) ?? false };
     return { id, state, zone, weight, ...addresses, ...sharesIn(topology, id) };
   });
-  // Whoever is gone stands in the table of before, until it is not asked any more.
+  // A `gone` member remains in the old table for as long as that table is in use.
   const tables = topology.other === undefined ? [topology.read] : [topology.read, topology.other];
   const gone = new Map(tables.flatMap(({ members }) => members).map((member) => [member.id, member]));
   for (const { id } of known) gone.delete(id);
@@ -121,7 +120,7 @@ function membersJson(node: TopologyFacts): TopologyMemberJson[] {
   return [...known, ...lost].sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
-/** What a member has now and, while there is a change, after it. */
+/** Returns a member's current shares and, during a change, its shares afterwards. */
 function sharesIn({ read, other, next }: Topology, id: string): Shares & { readonly next?: Shares } {
   return { ...read.sharesOf(id), ...(other === undefined ? {} : { next: next.sharesOf(id) }) };
 }
@@ -141,7 +140,7 @@ function zonesJson(table: Table): ZoneJson[] {
   return [...zones.values()].sort((a, b) => (a.zone < b.zone ? -1 : 1));
 }
 
-/** The whole of the tables. */
+/** Returns the preference lists of all partitions in both tables. */
 export function listsJson({ read, other }: Topology): ListsJson {
   const ids = [...new Set([read, ...(other === undefined ? [] : [other])].flatMap(idsOf))].sort();
   const indexOf = new Map(ids.map((id, index) => [id, index]));

@@ -1,6 +1,6 @@
 /**
- * What a change of the members would do, asked with `?plan=true` before it is made: who would hold what, how much would be
- * copied, and how long that takes at least. It is made of the same functions as the change itself.
+ * Dry run of a membership change (`?plan=true`): each member's resulting share, the amount of data to copy,
+ * and a lower bound on the duration. It uses the same functions as the real change.
  */
 
 import type { TopologyRequest } from '../../node/api/api.ts';
@@ -9,38 +9,38 @@ import type { Shares } from '../../ring/table.ts';
 import { advanced, begun } from '../../topology/changes.ts';
 import type { UserNode } from './user-node.ts';
 
-/** A member, or one that comes or goes. */
+/** A current, joining or leaving member. */
 export interface PlannedMember extends Shares {
   readonly id: string;
   readonly next: Shares;
-  /** Replicas of partitions that are copied to it. */
+  /** Partition replicas that would be copied to the member. */
   readonly copies: number;
 }
 
-/** What `?plan=true` is answered with. Nothing was changed. */
+/** The response to `?plan=true`, which changes nothing. */
 export interface TopologyPlan {
-  /** The node that answers. */
+  /** The responding node. */
   readonly node: string;
   readonly partitions: number;
-  /** Replicas of partitions that are copied to nodes that lack them. */
+  /** Partition replicas that would be copied in total. */
   readonly copies: number;
-  /** Their size, bytes: estimated by what this node holds. */
+  /** Their size in bytes, estimated from this node's data. */
   readonly bytes: number;
-  /** At least so long, milliseconds: more while clients keep the nodes busy. */
+  /** Lower bound on the duration, in milliseconds. Client load makes the change take longer. */
   readonly msLeast: number;
-  /** By id; those for whom nothing changes too. */
+  /** Sorted by id, including unaffected members. */
   readonly members: readonly PlannedMember[];
   readonly warnings: readonly string[];
 }
 
-/** Looked at, never proposed. */
+/** A placeholder, because the change is never proposed. */
 const changeId = 1;
 
-/** @throws CodedError, as the change itself would */
+/** @throws CodedError if the real change would be rejected */
 export function planOf(node: UserNode, wish: TopologyRequest): TopologyPlan {
   const { topology } = node;
   const { topology: first, warnings } = begun(topology, wish, changeId, node.wall());
-  // Owners are placed in the epoch after that in which newcomers are waited for.
+  // The new table is computed in the epoch after `enrol`, the phase that waits for joining nodes.
   const { next } = first.phase === 'enrol' && first !== topology ? advanced(first) : first;
   const before = topology.read;
   const { nodes, replicasMoved } = difference(before, next);

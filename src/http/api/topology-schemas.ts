@@ -1,12 +1,10 @@
-/**
- * What the routes of the topology (`topology.ts`) take and answer, as schemas, and their part of the OpenAPI document.
- */
+/** Request and response schemas of the topology routes (`topology.ts`), and their OpenAPI paths. */
 
 import { z } from 'zod';
 import type { TopologyMember } from '../../topology/topology.ts';
 import type { ProblemCode } from './problem.ts';
 
-/** A JSON value of the document. */
+/** A JSON object in the document. */
 type Json = Readonly<Record<string, unknown>>;
 
 const flag = z.enum(['true', 'false']).transform((word) => word === 'true');
@@ -24,7 +22,7 @@ export const CHANGE_QUERY: z.ZodType<{ readonly plan?: boolean | undefined }> = 
   plan: flag.optional(),
 });
 
-/** As in a configuration (`NAME` there). */
+/** The same syntax as `NAME` in the configuration. */
 const nameText = /^[A-Za-z0-9._-]{1,64}$/;
 const memberId = z.string().regex(nameText, 'expected 1 to 64 chars of A-Z a-z 0-9 . _ -');
 const port = (least: 0 | 1): z.ZodInt => z.int().min(least).max(65_535);
@@ -51,7 +49,7 @@ const memberFields = {
   weight: weight.default(1),
 };
 
-/** A body with `cluster`: one meant for another cluster is refused. */
+/** If `cluster` is set and names another cluster, the join is rejected. */
 export interface Join extends TopologyMember {
   readonly cluster?: string | undefined;
 }
@@ -149,7 +147,7 @@ export interface TopologySchemas {
   readonly TopologyForce: z.ZodType;
 }
 
-/** Bodies, by their names in the document. */
+/** Body schemas, by their names in the OpenAPI document. */
 export const TOPOLOGY_SCHEMAS: TopologySchemas = {
   Topology: z.object({
     node: z.string().meta({ description: 'The node that answers.' }),
@@ -203,7 +201,7 @@ function jsonBody(name: keyof TopologySchemas): Json {
 
 export type Problems = (...codes: readonly ProblemCode[]) => Json;
 
-/** A change of the topology. */
+/** Returns the OpenAPI operation for a topology change. */
 function changing(
   operationId: string,
   summary: string,
@@ -240,9 +238,9 @@ function queryFlag(name: string, description: string): Json {
 }
 
 /**
- * The paths of the document.
- * @param problems makes the answers that are errors
- * @param asking errors of a node that asks others
+ * Returns the OpenAPI paths.
+ * @param problems builds the error responses
+ * @param coordinatorErrors errors of routes that involve other nodes
  */
 export function topologyPaths(problems: Problems, asking: readonly ProblemCode[]): Json {
   const failing = problems(...asking, 'storage-full', 'body-too-large', 'unsupported-media-type');
@@ -286,7 +284,7 @@ export function topologyPaths(problems: Problems, asking: readonly ProblemCode[]
   };
 }
 
-/** Those of one member. */
+/** Returns the paths under `/v1/nodes`. */
 function memberPaths(failing: Json): Json {
   const ofMember = (operation: Json, method = 'post'): Json => ({
     parameters: [ID_PARAMETER],

@@ -1,8 +1,9 @@
 /**
- * `/v1/topology` and `/v1/nodes`: who the members are and who owns what, seen and changed while the cluster runs.
+ * `/v1/topology` and `/v1/nodes`: reads and changes membership and partition ownership at run time.
  *
- * A change is answered when its first epoch is chosen; from then on it goes on by itself, and `GET /v1/topology`
- * of every node shows how far. These routes are served even where the data API is switched off: by them nodes join.
+ * The response to a change is sent once its first epoch is committed. The change then continues in the
+ * background, and `GET /v1/topology` on each node reports progress. These routes are served even if the data
+ * API is disabled, because nodes join through them.
  */
 
 import type { FastifyInstance, FastifyRequest } from 'fastify';
@@ -27,18 +28,18 @@ import {
 } from './topology-schemas.ts';
 import type { UserNode } from './user-node.ts';
 
-/** Ids of as many members as there may be. */
+/** Large enough for the ids of the maximum number of members. */
 const bodyBytesMax = 96 * 1024;
 
-/** Options of a route that asks for no password. */
+/** Options of a route that needs no authentication. */
 const OPEN_ROUTE: { readonly config: { readonly open: true } } = { config: { open: true } };
 
-/** Whether a route asks for no password. */
+/** Returns true if the request's route needs no authentication. */
 export function isOpenRoute({ routeOptions }: FastifyRequest): boolean {
   return (routeOptions.config as { readonly open?: boolean }).open === true;
 }
 
-/** Paths below `/v1` by what they do. */
+/** The routes under `/v1` that change the topology, each with its request parser. */
 const changes: readonly (readonly [
   method: 'post' | 'put',
   path: string,
@@ -72,7 +73,6 @@ const changes: readonly (readonly [
   ['post', '/topology/force', (request) => ({ kind: 'force', ...bodyOf(FORCE, request) })],
 ];
 
-/** Adds the routes. */
 export function addTopology(app: FastifyInstance, reception: Reception): void {
   app.get('/topology', OPEN_ROUTE, (request, reply) => {
     const { lists, encoded } = checked(TOPOLOGY_QUERY, request.query, 'query');
@@ -91,13 +91,13 @@ export function addTopology(app: FastifyInstance, reception: Reception): void {
   }
 }
 
-/** The methods of these routes, as `notThere` knows them. */
+/** The allowed methods of these routes, for `notThere`. */
 export const TOPOLOGY_METHODS: readonly (readonly [path: string, methods: string])[] = [
   ['/v1/topology', 'GET, HEAD'],
   ...changes.map(([method, path]) => [`/v1${path}`, method.toUpperCase()] as const),
 ];
 
-/** The route of a path: those of a member are one, whoever it is. */
+/** Returns the route pattern of a path, with the member id replaced by `:id`. */
 export function topologyRoute(path: string): string {
   return path.replace(/^\/v1\/nodes\/[^/]+\//, '/v1/nodes/:id/');
 }
@@ -113,7 +113,7 @@ async function change(
     node.askToPlan();
     return planOf(node, wish);
   }
-  // Asked twice is as good as asked once; but to be forced is asked of one node, once.
+  // Changes are idempotent, except `force`, which must be sent once and to one node only.
   if (wish.kind !== 'force') markRepeatable(request);
   const before = node.topology.change?.id;
   return new Promise((resolve, reject) => {
@@ -135,7 +135,7 @@ function joinOf(request: FastifyRequest, node: UserNode): TopologyRequest {
       'fail',
     );
   }
-  // A node alone may have been started without one; nobody could talk to it.
+  // A single node may have been started without a peer port, and a joining node could not connect to it.
   const mute = node.topology.members.find(({ peerPort }) => peerPort === 0);
   if (mute !== undefined) {
     throw new Problem(

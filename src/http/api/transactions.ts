@@ -1,9 +1,10 @@
 /**
- * `POST /v1/transactions`: operations on keys of one slot, carried out as a whole, or not at all if one of them finds its key
- * other than it expects.
+ * `POST /v1/transactions`: executes operations on keys of one slot atomically. If any precondition fails,
+ * nothing is written.
  *
- * What operations expect is looked up first, in what was there before all of them. Each becomes one step or several of the
- * program that the slot's coordinator runs (`src/commands/transactions/conditional-batch.ts`).
+ * All preconditions are evaluated first, against the state before the transaction. Each operation becomes one
+ * or more steps of a transaction that the slot's coordinator runs
+ * (`src/commands/transactions/conditional-batch.ts`).
  */
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
@@ -34,17 +35,16 @@ import {
 } from './sent-operations.ts';
 import type { UserNode } from './user-node.ts';
 
-/** Below `/v1`. */
+/** Relative to `/v1`. */
 export const TRANSACTIONS_ROUTE = '/transactions';
 
-/** Adds the route. */
 export function addTransactions(app: FastifyInstance, reception: Reception): void {
   app.post(TRANSACTIONS_ROUTE, { bodyLimit: operationsBytesMax(reception.pairBytesMax) }, (request, reply) =>
     run(reception.of(request), request, reply),
   );
 }
 
-/** A step, and which operation it is of. */
+/** A step, with the index of the operation that it belongs to. */
 interface OwnStep extends Step {
   readonly operation: number;
 }
@@ -59,7 +59,7 @@ async function run(node: UserNode, request: FastifyRequest, reply: FastifyReply)
   const { failed, results } = await carryOut(node, steps, sharedOptionsOf(node, steps[0]!.key, query));
   if (failed.length > 0) throw problemOfSteps(failed.map((place) => steps[place]!));
   const answers = operations.map((operation, at) => {
-    // What an operation gives is what its last step does: those before it are what it expects.
+    // An operation's result is that of its last step other than PEXPIRE. The earlier steps are preconditions.
     const place = steps.findLastIndex((step) => step.operation === at && step.word !== 'PEXPIRE');
     return answerOf(operation, results[place]!);
   });
@@ -112,7 +112,7 @@ const elementCommands = { push: 'RPUSH', add: 'SADD', remove: 'SREM' } as const;
 
 type PlainOperation = Extract<TransactionOperation, { op: 'put' | 'delete' | 'increment' | 'check' }>;
 
-/** Those that a key of any kind takes, or of a plain value. */
+/** Returns the steps of an operation that is not specific to a collection type. */
 function plainSteps(
   node: UserNode,
   key: ByteString,
@@ -141,7 +141,9 @@ function plainSteps(
   }
 }
 
-/** @throws Problem for tags that a transaction cannot go by */
+/**
+ * Returns the steps that check a precondition. @throws Problem if the ETags cannot be used in a transaction
+ */
 function expectedSteps(key: ByteString, condition: Condition, at: number): readonly Step[] {
   const step = (word: StepWord, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, word, argument });
   switch (condition.kind) {
@@ -183,7 +185,7 @@ function refused(
 }
 
 function problemOfSteps(failed: readonly OwnStep[]): Problem {
-  // Of an operation that expects two things, the first is said.
+  // If several steps of one operation failed, report only the first.
   const firsts = failed.filter(({ operation }, at) => failed[at - 1]?.operation !== operation);
   const isOfType = failed.some(({ word }) => word === 'INCRBY' || word === 'GET' || word === 'COMMAND');
   return refused(
@@ -192,7 +194,7 @@ function problemOfSteps(failed: readonly OwnStep[]): Problem {
   );
 }
 
-/** What an operation gave, with the status that a request of its own would have had. */
+/** Serializes an operation's result, with the status that it would have had as a separate request. */
 function answerOf(operation: TransactionOperation, result: StepResult): string {
   switch (operation.op) {
     case 'get':
@@ -218,7 +220,10 @@ function answerOf(operation: TransactionOperation, result: StepResult): string {
   }
 }
 
-/** One of another kind than asked for is shown as it is: the rest of the transaction is done. */
+/**
+ * Falls back to the default representation if the requested one does not fit, because the transaction has
+ * already committed.
+ */
 function shownAs(value: Uint8Array, as: Kind | undefined): readonly [string, string] {
   try {
     return valueField(value, as);

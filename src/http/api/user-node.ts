@@ -1,6 +1,7 @@
 /**
- * The node as one user may use it: all that the routes of `/v1` are given of it, so that none can pass this by. What they
- * asks for is put to their rights as the command of the Redis port that does the same: both ports allow the same.
+ * A wrapper around the node that enforces one user's permissions. The `/v1` routes access data only through
+ * it, so they cannot bypass access control. Each operation is authorized as its equivalent Redis command, so
+ * both ports enforce the same ACLs.
  */
 
 import { assert } from '../../base/assert.ts';
@@ -33,16 +34,16 @@ import type { Account } from '../../users/account.ts';
 import { wordsOfDenial } from '../../users/permissions.ts';
 import { Problem } from './problem.ts';
 
-/** What is known of users, and of commands: the Redis port has it. */
+/** The users, command table, ACL log and audit log, shared with the Redis listener. */
 export type Commands = Pick<CommandContext, 'users' | 'table' | 'scripts' | 'audit'>;
 
-/** Who asks, and where from. */
+/** The account and remote address of a request. */
 export interface Visitor {
   readonly account: Account;
   readonly address: string;
 }
 
-/** Commands that stand for updates of the node. */
+/** The Redis command as which each update operation is authorized. */
 const commandOfUpdate: ReadonlyMap<string, string> = new Map([
   ['set', 'set'],
   ['putmatch', 'set'],
@@ -50,22 +51,24 @@ const commandOfUpdate: ReadonlyMap<string, string> = new Map([
   ['delmatch', 'del'],
 ]);
 
-/** For work on the cluster itself Redis has no command that fits: these are refused there, and given to administrators. */
+/**
+ * Redis has no exact equivalent for cluster management, so it is authorized as these administrator commands.
+ */
 const commandOfMembers = ['cluster', 'meet', 'address', 'port'];
 const commandOfPolicies = ['dure.policy', 'list'];
 const commandOfDrain = ['shutdown'];
 
-/** Hears the code of an error, or undefined when it is done. */
+/** Records an operation's outcome in the audit log: an error code, or undefined for success. */
 type Told = (code: string | undefined) => void;
 
 export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsubscribe'> {
   readonly #node: NodeApi;
   readonly #visitor: Visitor;
   readonly #commands: Commands | undefined;
-  /** What hears messages for those that asked. */
+  /** Maps each subscriber to the wrapper that filters its messages by permission. */
   readonly #hearers: Map<Subscriber, Subscriber> = new Map();
 
-  /** @param commands left out where nobody asks who somebody is */
+  /** @param commands if undefined, access control is disabled */
   constructor(node: NodeApi, visitor: Visitor, commands: Commands | undefined) {
     this.#node = node;
     this.#visitor = visitor;
@@ -73,9 +76,11 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
   }
 
   /**
-   * @param words a command
-   * @returns who is to hear what became of it, if somebody is
-   * @throws Problem `forbidden` if they may not give it
+   * Authorizes a command.
+   * @param tokens the command's name and arguments
+   * @returns a callback that audits the outcome, or undefined if the user is unrestricted and key commands
+   *   are not audited
+   * @throws Problem `forbidden`
    */
   #ask(...words: readonly ByteString[]): Told | undefined {
     const { account, address } = this.#visitor;
@@ -102,12 +107,12 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     return { user: this.#visitor.account.name, from: this.#visitor.address };
   }
 
-  /** Tells of work on the cluster, which no command stands for. */
+  /** Writes a cluster management action, which has no equivalent command, to the audit log. */
   #tell(action: string, detail: string, code?: string): void {
     this.#commands?.audit?.tell(this.asker, action, detail, code ?? 'done');
   }
 
-  // What everybody may know.
+  // Needs no permission.
 
   get id(): string {
     return this.#node.id;
@@ -137,7 +142,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     this.#node.tell(key, event);
   }
 
-  /** Keys and values that this node holds, bytes. */
+  /** Bytes of keys and values stored on this node. */
   get bytesHeld(): number {
     const { files, bytesDisk, bytesMemory } = this.#node.figures().storage;
     return files?.bytesLive ?? (bytesDisk > 0 ? bytesDisk : bytesMemory);
@@ -213,7 +218,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     });
   }
 
-  /** Of the keys that are there only those that they may do something with. */
+  /** Scans keys, omitting those that the user may not access. */
   scan(cursor: number, count: number, options: RequestOptions, done: ScanDone, database: number): void {
     this.#ask('scan', '0');
     const { account } = this.#visitor;
@@ -223,14 +228,14 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     };
     this.#node.scan(cursor, count, options, shown, database);
   }
-  // Messages.
+  // Publish/subscribe.
 
   publish(...args: Parameters<PubSubApi['publish']>): void {
     this.#ask('publish', args[1], '');
     this.#node.pubsub.publish(...args);
   }
 
-  /** What they may not hear any more, now or later, is kept from them. */
+  /** Checks permissions again for each message, so revoking them also affects existing subscriptions. */
   subscribe(...[kind, names, subscriber, done]: Parameters<PubSubApi['subscribe']>): void {
     const isPattern = kind === TOPIC_PATTERN;
     if (names.length > 0) this.#ask(isPattern ? 'psubscribe' : 'subscribe', ...names);
@@ -251,9 +256,12 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     if (hearer !== undefined) this.#node.pubsub.unsubscribe(kind, names, hearer);
   }
 
-  // The cluster.
+  // Cluster management.
 
-  /** Whether they may list the policies, which name key prefixes. Unlike `policies`, it logs no denial. */
+  /**
+   * True if the user may list the policies, which reveal key prefixes. Unlike `policies`, this logs no
+   * denial.
+   */
   get isAdministrator(): boolean {
     const { rights } = this.#visitor.account;
     if (rights === undefined) return true;
@@ -265,7 +273,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     return this.#node.policies();
   }
 
-  /** @throws Problem `forbidden` if they may not set it */
+  /** @throws Problem `forbidden` if the user may not change the policy */
   askToSetPolicy(prefix: ByteString, policy: Policy | undefined): void {
     const words = policy === undefined ? [] : [''];
     this.#ask('dure.policy', policy === undefined ? 'unset' : 'set', keyInDatabase(prefix), ...words);
@@ -290,37 +298,37 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     });
   }
 
-  /** @throws Problem `forbidden` if they may not change the members: then they are not told what a change would do */
+  /** @throws Problem `forbidden` if the user may not change membership, which a dry run also requires */
   askToPlan(): void {
     this.#ask(...commandOfMembers);
   }
 
-  /** @throws Problem `forbidden` if they may not have nodes killed and brought back */
+  /** @throws Problem `forbidden` if the user may not inject faults */
   askToTreat(treatment: string, id: string): void {
     this.#ask(...commandOfMembers);
     this.#tell(`node|${treatment}`, id);
   }
 
-  /** @throws Problem `forbidden` if they may not have the cluster compare its replicas */
+  /** @throws Problem `forbidden` if the user may not start a repair */
   askToRepair(): void {
     this.#ask(...commandOfMembers);
     this.#tell('repair', '');
   }
 
-  /** @throws Problem `forbidden` if they may not let nodes in */
+  /** @throws Problem `forbidden` if the user may not issue join tokens */
   askToLetIn(): void {
     this.#ask(...commandOfMembers);
     this.#tell('token', '');
   }
 
-  /** @throws Problem `forbidden` if they may not have this node drained */
+  /** @throws Problem `forbidden` if the user may not drain this node */
   askToDrain(): void {
     this.#ask(...commandOfDrain);
     this.#tell('drain', this.#node.id);
   }
 }
 
-/** Whom a change of the members is about. */
+/** Returns the ids of the nodes that a membership change affects, for the audit log. */
 function idsOf(request: TopologyRequest): string {
   switch (request.kind) {
     case 'join':

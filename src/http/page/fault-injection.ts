@@ -1,7 +1,10 @@
 /**
- * `POST /app/nodes`: kills, freezes, cuts off, slows down or brings back a node of `dure dev`, or starts one more, from the page.
- * `POST /app/nodes/{id}/batch` and `…/transactions` ask one of them what `/v1` there would. Only `dure dev` can do that
- * (`src/main/dev/fault-injection.ts`); at other nodes there are no such routes to be seen, and no button.
+ * Fault injection routes for the status page. `POST /app/nodes` kills, freezes, isolates, slows down, revives
+ * or adds a node. `POST /app/nodes/{id}/batch` and `…/transactions` proxy a request to the same `/v1` route
+ * on that node.
+ *
+ * They work only under `dure dev` (`src/main/dev/fault-injection.ts`). Other nodes return 404, and the page
+ * hides the controls.
  */
 
 import type { FastifyInstance } from 'fastify';
@@ -13,18 +16,19 @@ import { Problem } from '../api/problem.ts';
 import { checked } from '../api/schemas.ts';
 
 /**
- * `revive`: goes on after `freeze`, or is started again after `kill`. `cut`: no other node is reached; `slow`:
- * all between it and others takes longer; `mend`: neither. `add`: one more node joins.
+ * `revive` resumes a frozen node or restarts a killed one. `cut` isolates a node from its peers, `slow`
+ * delays its peer traffic, and `mend` undoes both. `add` starts another node.
  */
 export type TreatmentWord = 'kill' | 'freeze' | 'revive' | 'cut' | 'slow' | 'mend' | 'add';
 
 export interface Treat {
   readonly isPossible: boolean;
-  /** @param id of a member; empty for `add` */
+  /** Asks the supervisor to apply the action. @param id a member's id; empty for `add` */
   hand(id: string, treatment: TreatmentWord): void;
   /**
-   * Sends a request to a node, as a client would that stands beside it.
-   * @param path with its query @param body to be sent as JSON
+   * Sends a request directly to a node, as a client on its side of a network partition would.
+   * @param path includes the query
+   * @param body sent as JSON
    */
   ask(
     member: Pick<MemberView, 'host' | 'httpPort'>,
@@ -34,7 +38,7 @@ export interface Treat {
   ): Promise<{ readonly status: number; readonly text: string }>;
 }
 
-/** What another node may be asked from the page: routes of `/v1`. */
+/** The `/v1` routes that may be proxied. */
 const askable: ReadonlySet<string> = new Set(['batch', 'transactions']);
 
 const BODY: z.ZodType<{ id: string; treatment: TreatmentWord }> = z.discriminatedUnion('treatment', [
@@ -42,7 +46,10 @@ const BODY: z.ZodType<{ id: string; treatment: TreatmentWord }> = z.discriminate
   z.strictObject({ id: z.literal('').default(''), treatment: z.literal('add') }),
 ]);
 
-/** Adds the route. It is for those who may change the members, and the audit log has who used it. */
+/**
+ * Adds the routes. Injecting a fault requires permission to change membership, and is recorded in the audit
+ * log.
+ */
 export function addTreatment(app: FastifyInstance, node: NodeApi, reception: Reception, treat: Treat): void {
   app.post('/app/nodes', async (request, reply) => {
     if (!treat.isPossible) throw notThere(new Map(), request);
@@ -55,7 +62,8 @@ export function addTreatment(app: FastifyInstance, node: NodeApi, reception: Rec
     treat.hand(id, treatment);
     return reply.code(204).send();
   });
-  // A browser lets the page ask the node that it came from and no other, but a cut network has two sides.
+  // The browser lets the page call only the node that served it, but the tours need both sides of a network
+  // partition.
   app.post<{ Params: { id: string; route: string } }>('/app/nodes/:id/:route', async (request, reply) => {
     const { id, route } = request.params;
     const member = node.members().find((each) => each.id === id);

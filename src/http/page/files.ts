@@ -1,9 +1,9 @@
 /**
- * The files of the page at `/`, as browsers get them.
+ * Loads the status page's static files.
  *
- * A checkout has them in TypeScript: types are stripped when a file is first asked for, and blanks stay in their place, so
- * that a browser's error names the right line. The package holds them compiled. Modules import each other by their
- * places in the repository, so those of `src/` that the page shares are served too, and no others.
+ * In a checkout they are TypeScript. Types are replaced with whitespace on first request, so browser errors
+ * report the right line. The published package contains compiled files. Modules import each other by
+ * repository path, so the few `src/` modules that the page shares are also served.
  */
 
 import { readFileSync, statSync } from 'node:fs';
@@ -20,7 +20,7 @@ export interface PageFile {
 }
 
 const here = fileURLToPath(import.meta.url);
-/** Of this repository, or of `dist/`. */
+/** The repository root, or `dist/`. */
 const root = join(dirname(here), '..', '..', '..');
 /** `.ts` in a checkout, `.js` in the package. */
 export const CODE_ENDING: string = extname(here);
@@ -38,13 +38,16 @@ export const LIBRARIES: ReadonlyMap<string, string> = new Map([
 const javascript = 'text/javascript; charset=utf-8';
 const css = 'text/css; charset=utf-8';
 
-/** What the page is made of: its own folder, and what it shares with the node. */
+/** The paths that may be served: the page's own folder, and the modules that it shares with the server. */
 const served = /^(?:page\/[\w-]+|src\/base\/[\w-]+|src\/ring\/slots)\.(?:ts|js|css)$/;
 
-/** With the time of the file that it was made of: whoever works on the page sees their change at once. */
+/** Cached with the source file's modification time, so that edits take effect without a restart. */
 const made = new Map<string, { readonly changedAt: number; readonly file: PageFile }>();
 
-/** @param path below `/app/`: `page/main.ts`, `lib/preact`. Undefined if there is no such file */
+/**
+ * Returns a file, or undefined if it does not exist or may not be served.
+ * @param path relative to `/app/`, such as `page/main.ts` or `lib/preact`
+ */
 export function pageFile(path: string): PageFile | undefined {
   const place = placeOf(path);
   const changedAt = place === undefined ? undefined : statSync(place, { throwIfNoEntry: false })?.mtimeMs;
@@ -64,7 +67,7 @@ function placeOf(path: string): string | undefined {
   return library === undefined ? undefined : fileURLToPath(import.meta.resolve(library));
 }
 
-/** Node.js warns that this is an experiment of its own; whoever runs TypeScript has been told by the documents. */
+/** Strips types, suppressing the experimental-feature warning of Node.js. */
 function stripped(text: string): string {
   const emitWarning = process.emitWarning;
   process.emitWarning = () => {};

@@ -1,9 +1,9 @@
 /**
- * The page that people get at `/`: its routes. `/app/…` are its files, and `/app/look` is what it asks for while it is
- * open. Programs are answered at `/` as before.
+ * Routes of the status page. `/` serves the HTML to browsers and 404 to other clients, `/app/…` serves its
+ * files, and `/app/look` returns the cluster overview that it polls.
  *
- * Nothing comes from elsewhere, and the browser is told to see to that (Content-Security-Policy). What the page changes goes
- * through `/v1`, by the same checks as everybody's.
+ * The page loads nothing from other origins, which its Content-Security-Policy enforces. It makes changes
+ * through `/v1`, with the same checks as any client.
  */
 
 import { createHash } from 'node:crypto';
@@ -21,7 +21,7 @@ const importMap = JSON.stringify({
 });
 const importMapHash = createHash('sha256').update(importMap).digest('base64');
 
-/** Addresses are relative, so that a proxy may put the page below a path of its own. */
+/** URLs are relative, so that a proxy can serve the page under a path prefix. */
 const html = `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -53,7 +53,7 @@ const security: Readonly<Record<string, string>> = {
   'cross-origin-opener-policy': 'same-origin',
 };
 
-/** Adds the routes. @param look gives what the page shows; see `src/main/process/cluster-overview.ts` */
+/** @param overview returns the page's data; see `src/main/process/cluster-overview.ts` */
 export function addPage(
   app: FastifyInstance,
   look: (authorization: string | undefined) => Promise<object>,
@@ -70,7 +70,8 @@ export function addPage(
       .send(html);
   });
   app.get('/app/look', async (request, reply) => {
-    // A wrong password is not passed on: the other nodes would count it against this node's address, not the caller's.
+    // Do not forward a wrong password: the other nodes would count it against this node's address, not the
+    // caller's.
     const seen = (await reception.isRefused(request))
       ? { ...(await look(undefined)), locked: 'unauthorized' }
       : await look(request.headers.authorization);
@@ -92,14 +93,17 @@ function sendFile(request: FastifyRequest, reply: FastifyReply): FastifyReply {
   return reply.header('content-encoding', 'gzip').send(file.zipped);
 }
 
-/** Whether it is a browser that wants to show something: programs say that they take anything, or nothing at all. */
+/**
+ * Returns true if the client explicitly accepts HTML, as browsers do. Other clients accept anything or send
+ * no `Accept`.
+ */
 function wantsPage({ accept = '' }: IncomingHttpHeaders): boolean {
   return /\btext\/html\b/i.test(accept);
 }
 
 /**
- * The headers by which it is judged whose page asks (`api/guard.ts`). A link on another site may lead to this page: that
- * shows it to the person at the browser and to nobody else.
+ * Returns the headers to use for the origin check (`api/guard.ts`). Following a link from another site to `/`
+ * is allowed, because only the user sees the response.
  */
 export function siteHeaders(url: string, headers: IncomingHttpHeaders): IncomingHttpHeaders {
   const isVisit =
