@@ -83,7 +83,7 @@ class ForwardedHint implements HintWaiter {
     // A straggler is deleted or already on all replicas. It can occur when a disk that lost writes restores a
     // delivered hint.
     if (error !== undefined && error.code !== 'straggler') this.#isKept = false;
-    assert(this.#labels > 0, 'each label is heard of once');
+    assert(this.#labels > 0, 'each write completes once');
     if (--this.#labels === 0) this.#ended(this, this.#isKept);
   }
 

@@ -152,18 +152,14 @@ export class HintHandler implements FamilyHandler {
     // replicas.
     const isKnown = context.links.get(target) !== undefined || context.topology.ghosts.includes(target);
     if (target === context.self || !isKnown) {
-      return new CodedError('unsupported', 'fail', 'a hint for nobody this node could hand it to');
+      return new CodedError('unsupported', 'fail', 'the target of the hint is not a peer of this node');
     }
     if (isAboutToGo(context.topology, context.self)) {
-      return new CodedError(
-        'unsupported',
-        'fail',
-        'this node leaves the cluster and keeps no rows for others',
-      );
+      return new CodedError('unsupported', 'fail', 'this node is leaving the cluster and accepts no hints');
     }
     if (isTooFarAhead(context, rowStamp(row))) {
       context.tally.rowsRefusedClock++;
-      return new CodedError('clock-offset', 'fail', 'the row is stamped too far ahead');
+      return new CodedError('clock-offset', 'fail', 'the timestamp of the row is too far ahead');
     }
     if (!isRowIntact(rowKey, row)) {
       return new CodedError('corrupt', 'fail', 'the row fails its checksum');
@@ -285,7 +281,7 @@ export class HintHandler implements FamilyHandler {
     };
   }
 
-  /** Returns counters since startup, and gauges, for `NodeStats`. */
+  /** Returns counters since startup, and gauges, for `NodeFigures`. */
   figures(): HintFigures {
     const hints = this.#book;
     const { rows, bytes, unreadable } = hints.totals();

@@ -202,7 +202,7 @@ export class HintBook {
     target.bytes -= key.length + value.length;
     if (isFullHint(value)) target.full.remove(rowOldestTime(value));
     else target.references.remove(referenceTime(value));
-    assert(target.rows >= 0, 'no more hints go than came');
+    assert(target.rows >= 0, 'the hint count is not negative');
   }
 
   #changed(
@@ -247,9 +247,7 @@ export class HintBook {
    */
   accept(id: NodeId, rowKey: RowKey, row: Row, waiter: HintWaiter): void {
     if (rowTime(row) <= this.#closed.closed) {
-      waiter.stored(
-        new CodedError('straggler', 'fail', 'a hint from before the time up to which hints are closed'),
-      );
+      waiter.stored(new CodedError('straggler', 'fail', 'the row is not newer than the hint watermark'));
       return;
     }
     if (this.#store.isFlushed(rowKey, row)) {
@@ -277,7 +275,7 @@ export class HintBook {
     const before = old === undefined ? 0 : key.length + old.length;
     if (target.bytes - before + key.length + merged.length > this.#options.bytesMax) {
       this.refused++;
-      waiter.stored(new CodedError('overloaded', 'fail', `the hints for ${id} are as many as allowed`));
+      waiter.stored(new CodedError('overloaded', 'fail', `the hint quota for ${id} is full`));
       return;
     }
     const refusal = this.#store.notes.lay(key, merged, waiter);

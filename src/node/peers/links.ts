@@ -185,7 +185,7 @@ export class Links implements Liveness, MembershipActions {
   /** Returns membership's view of a peer. */
   view(link: Link, now: number): PeerView {
     const view = this.#membership.view(link.number, now);
-    assert(view !== undefined, 'a link is to somebody else');
+    assert(view !== undefined, 'a link leads to another member');
     return view;
   }
 

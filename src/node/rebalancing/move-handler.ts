@@ -116,6 +116,6 @@ export class MoveHandler implements FamilyHandler {
   }
 
   message(): void {
-    throw new CodedError('protocol', 'none', 'message of a family that has none');
+    throw new CodedError('protocol', 'none', 'the rebalancing family has no messages');
   }
 }

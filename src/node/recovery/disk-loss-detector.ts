@@ -161,7 +161,7 @@ export class DiskLossDetector implements FamilyHandler {
     if (this.#storage.loss !== undefined) return this.#storage.loss;
     const isIntact =
       !identity.opened.isDamaged && isExpectedIntact && isReadinessIntact && replica.areNotesIntact;
-    return isIntact ? undefined : 'a note that this node keeps about itself fails its checksum';
+    return isIntact ? undefined : 'a metadata record of this node fails its checksum';
   }
 
   /** Handles storage reopening its files at run time, which may have lost data. */

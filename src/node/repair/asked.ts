@@ -94,7 +94,7 @@ export function readAskedRoots(reader: ByteReader, wide: boolean, partitionCount
   if (count > ROOTS_MAX) throw nonsense('too many partitions');
   for (let left = count; left > 0; left--) {
     const partition = readAscending(reader, before);
-    if (partition <= before || partition >= partitionCount) throw nonsense('no partition');
+    if (partition <= before || partition >= partitionCount) throw nonsense('an invalid partition');
     before = partition;
     const { a, b } = readHash(reader);
     asked.push({ partition, a, b, horizon: wide ? reader.u48() : 0 });

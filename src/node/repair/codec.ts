@@ -46,7 +46,8 @@ export function writeFetchAll(writer: ByteWriter, { partition, after }: FetchAll
 export function readFetchAll(reader: ByteReader, partitionCount: number): FetchAll {
   const partition = reader.u16();
   const after = reader.text();
-  if (partition >= partitionCount || (after !== '' && !isRowKey(after))) throw nonsense('no partition');
+  if (partition >= partitionCount || (after !== '' && !isRowKey(after)))
+    throw nonsense('an invalid partition');
   return { partition, after };
 }
 
@@ -141,7 +142,7 @@ export function readBucketPart(reader: ByteReader): { item: BucketPart; skipped:
   const leaf = readShort(reader, 3);
   const flags = reader.u8();
   const partsLog = flags & 0x7f;
-  if (!isLeaf(leaf) || partsLog > PARTS_LOG_MAX) throw nonsense('a bucket that is none');
+  if (!isLeaf(leaf) || partsLog > PARTS_LOG_MAX) throw nonsense('an invalid bucket');
   return {
     item: { leaf, partsLog, part: partsLog > 0 ? reader.u16() : 0 },
     skipped: (flags & flagSkipped) !== 0,
@@ -238,7 +239,7 @@ export function readBucketAnswer(reader: ByteReader, short: Shortening, entryCou
   const only: { key: number; time: number }[] = [];
   const index = (): number => {
     const at = entryCount < 256 ? reader.u8() : reader.u16();
-    if (at >= entryCount) throw nonsense('an entry that was not named');
+    if (at >= entryCount) throw nonsense('an unknown entry');
     return at;
   };
   if (flags & answerWants) for (let left = readCount(reader); left > 0; left--) wants.push(index());
@@ -276,5 +277,5 @@ export function readRow(reader: ByteReader): { rowKey: RowKey; row: Row | undefi
 }
 
 export function nonsense(what: string): CodedError {
-  return new CodedError('protocol', 'none', `a comparison names ${what}`);
+  return new CodedError('protocol', 'none', `malformed anti-entropy message: ${what}`);
 }

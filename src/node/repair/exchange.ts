@@ -106,7 +106,7 @@ export class Exchange {
   #call(type: number, write: (writer: ByteWriter) => void, read: (reader: ByteReader) => void): void {
     const { session, next } = this.#options;
     session.call(type, this.#options.head(), write, (error, reader) => {
-      if (error !== undefined || reader === undefined) next(error ?? nonsense('nothing'));
+      if (error !== undefined || reader === undefined) next(error ?? nonsense('no body'));
       else read(reader);
     });
   }

@@ -158,11 +158,11 @@ export class RepairCalls {
 }
 
 export function awayError(peer: NodeId): CodedError {
-  return new CodedError('unavailable', 'none', `${peer} is away`);
+  return new CodedError('unavailable', 'none', `${peer} is unavailable`);
 }
 
 function lostError(): CodedError {
-  return new CodedError('unavailable', 'none', 'a question or its answer may be lost');
+  return new CodedError('unavailable', 'none', 'a request or its reply may have been lost');
 }
 
 /** The error for a partition that the two nodes do not share, or no longer share. */
@@ -171,9 +171,9 @@ export function strangeError(partition: number, peer: NodeId): CodedError {
 }
 
 export function changedError(): CodedError {
-  return new CodedError('unavailable', 'none', 'the owners of the partition changed');
+  return new CodedError('unavailable', 'none', 'the replica set of the partition changed');
 }
 
 export function busyError(): CodedError {
-  return new CodedError('overloaded', 'none', 'too many comparisons are under way');
+  return new CodedError('overloaded', 'none', 'too many anti-entropy sessions are in progress');
 }

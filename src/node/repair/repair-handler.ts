@@ -446,7 +446,7 @@ export class RepairHandler implements FamilyHandler {
     const left =
       outcome.unresolved === 0
         ? undefined
-        : new CodedError('unavailable', 'none', `${outcome.unresolved} rows were left different for now`);
+        : new CodedError('unavailable', 'none', `${outcome.unresolved} rows still differ`);
     task.done(error ?? left, outcome);
   }
 
@@ -467,7 +467,7 @@ export class RepairHandler implements FamilyHandler {
     outgoing.bytes = 0;
     if (outcome.equal || (error === undefined && run.isDone(outcome))) run.pairEqual();
     else if (!run.mayRetry(attempt) || !this.#context.links.isLive(handler.book.peer)) {
-      run.pairFailed(error ?? new CodedError('unavailable', 'none', 'rows stay different'));
+      run.pairFailed(error ?? new CodedError('unavailable', 'none', 'rows still differ'));
     } else if (outcome.compared && outcome.horizonOurs !== outcome.horizonTheirs && !outcome.settled) {
       const demand = { ...task, attempt: attempt + 1 };
       handler.wide.push({ partition, done: undefined, demand, how: noHow });

@@ -228,7 +228,7 @@ export class RepairRows implements LocalRows {
 
   #add(job: Job): void {
     if (this.#jobs.length >= jobsMax) {
-      job.done(new CodedError('overloaded', 'none', 'too many comparisons are under way at this node'));
+      job.done(new CodedError('overloaded', 'none', 'too many anti-entropy scans are queued on this node'));
       return;
     }
     if (this.#storage.figures().evictions > 0) {
@@ -409,7 +409,7 @@ export class RepairRows implements LocalRows {
     const stamp = rowStamp(row);
     if (isTooFarAhead(context, stamp)) {
       context.tally.rowsRefusedClock++;
-      done(new CodedError('clock-offset', 'fail', 'a row is stamped too far ahead of our clock'));
+      done(new CodedError('clock-offset', 'fail', 'the timestamp of a row is too far ahead of our clock'));
       return;
     }
     // The siblings do not advance any peer record, since the peer may send rows that are not yet durable.

@@ -133,7 +133,7 @@ export class Responder {
         this.#push(peer, head, reader, answer);
         return;
       default:
-        throw nonsense(`a question of type ${type}`);
+        throw nonsense(`a request of unknown type ${type}`);
     }
   }
 
@@ -424,12 +424,12 @@ export class Responder {
     const settle =
       reader.u8() === 1 ? { partition: reader.u16(), horizon: reader.u48(), token: reader.u32() } : undefined;
     if (settle !== undefined && settle.partition >= this.#local.partitionCount)
-      throw nonsense('no partition');
+      throw nonsense('an invalid partition');
     let areOurs = settle === undefined || this.#local.isReplica(settle.partition);
     const rows: { rowKey: RowKey; row: Row | undefined; source: 'sync' | 'request' }[] = [];
     for (let groups = readCount(reader); groups > 0; groups--) {
       const partition = reader.u16();
-      if (partition >= this.#local.partitionCount) throw nonsense('no partition');
+      if (partition >= this.#local.partitionCount) throw nonsense('an invalid partition');
       const own = this.#local.horizonOf(partition);
       const isBehind = head.wide ? reader.u48() < own : reader.u16() !== horizonMark(own);
       for (let left = readCount(reader); left > 0; left--) {

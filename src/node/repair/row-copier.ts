@@ -50,11 +50,7 @@ export class RowCopier {
   /** See `LocalRows.page`. */
   page(partition: number, after: RowKey, bytesMax: number, urgent: boolean, done: PageDone): void {
     if (this.#waiting.length >= waitingMax) {
-      done(
-        new CodedError('overloaded', 'none', 'too many comparisons are under way at this node'),
-        [],
-        false,
-      );
+      done(new CodedError('overloaded', 'none', 'too many bulk copies are queued on this node'), [], false);
       return;
     }
     const { slotFirst, slotEnd } = this.#options.replica.horizons.slotsOf(partition);

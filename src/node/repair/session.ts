@@ -184,7 +184,7 @@ export class Session {
   #call(type: number, write: (writer: ByteWriter) => void, read: (reader: ByteReader) => void): void {
     this.options.call(type, this.#head(), write, (error, reader) => {
       if (this.#finished) return;
-      if (error !== undefined || reader === undefined) this.#finish(error ?? nonsense('nothing'));
+      if (error !== undefined || reader === undefined) this.#finish(error ?? nonsense('no body'));
       else read(reader);
     });
   }
@@ -198,7 +198,7 @@ export class Session {
     const local = this.#local;
     const asked = this.#roots.slice(0, ROOTS_MAX);
     if (local.now() - this.#startedAt > rootsWithinMs) {
-      this.#finish(new CodedError('deadline-exceeded', 'none', 'the peer did not weigh its rows in time'));
+      this.#finish(new CodedError('deadline-exceeded', 'none', 'the peer did not hash its rows in time'));
       return;
     }
     const slots = slotsOfNodes(asked.map((partition) => partitionRoot(partition, local.partitionCount)));

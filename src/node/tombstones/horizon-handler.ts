@@ -369,7 +369,7 @@ export class HorizonHandler implements FamilyHandler {
   #fence(link: Link, id: number, partition: number, time: number): void {
     const context = this.#context;
     if (partition >= this.#table.partitionCount)
-      throw new Coded('protocol', 'none', 'a FENCE of no partition');
+      throw new Coded('protocol', 'none', 'a FENCE for an invalid partition');
     const refusal = this.#fenceRefusal(partition, time);
     const writer = context.links.writer(link);
     if (refusal !== undefined) {

@@ -66,8 +66,8 @@ export function knownTopology(options: NodeOptions, storage: Storage): Topology 
   throw new CodedError(
     'unavailable',
     'none',
-    `"${options.id}" is no member of the cluster any more: it left with epoch ${known.epoch} of the topology; ` +
-      'to take part again it has to be joined anew',
+    `"${options.id}" is no longer a member of the cluster: it left with epoch ${known.epoch} of the topology; ` +
+      'to take part again it must rejoin',
   );
 }
 
@@ -119,5 +119,5 @@ export function storedVotes(storage: Storage): VotesNote | undefined {
 }
 
 function votesDamaged(): CodedError {
-  return new CodedError('corrupt', 'none', 'what this node voted for is damaged');
+  return new CodedError('corrupt', 'none', 'the stored votes of this node are damaged');
 }
