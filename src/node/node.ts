@@ -349,7 +349,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#policyHandler.stop();
     this.#flights.expireAll();
     this.#links.leave();
-    this.#starting?.(new CodedError('unavailable', 'none', 'this node is no member of its cluster any more'));
+    this.#starting?.(new CodedError('unavailable', 'none', 'this node is no longer a cluster member'));
   }
 
   /** Starts or stops admitting requests, according to the topology handler. */

@@ -26,7 +26,7 @@ describe('a start', () => {
       node.learnTopology(cluster.node('n1').topology);
       cluster.advance(20);
       assert.deepEqual([started!.isDone, started!.error?.code], [true, 'unavailable']);
-      assert.match(started!.error!.message, /no member of its cluster any more/);
+      assert.match(started!.error!.message, /no longer a cluster member/);
       assert.equal(cluster.write('n4', 'key', 'value').error?.code, 'unavailable');
       // Whatever it waited for besides changes nothing any more.
       cluster.advance(4000, 20);
