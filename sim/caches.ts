@@ -109,7 +109,7 @@ export class Caches implements Guest {
             this.compared++;
             if (textOf(row) === text) return;
             wrong.push(
-              `a client of ${machine.id} keeps ${text} of ${key}, and the store holds ${textOf(row)}`,
+              `a client of ${machine.id} caches ${text} for ${key}, but the store holds ${textOf(row)}`,
             );
           }),
         );

@@ -190,7 +190,7 @@ export class Churn {
       node.changeTopology(request, (error) => {
         if (machine.life !== life) return;
         this.#answered(waiting);
-        const words = error === undefined ? 'begun' : `${error.code}: ${error.message}`;
+        const words = error === undefined ? 'started' : `${error.code}: ${error.message}`;
         this.#trace.say(this.#schedule.now, () => `${machine.id} → ${request.kind} ${words}`);
         // A started change is not requested again, even if it is cancelled later. Changes for lost members
         // are retried until the topology shows them.

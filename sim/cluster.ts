@@ -433,7 +433,7 @@ export class Cluster {
   #endTurn(machine: Machine): void {
     // An iteration may request another, but an endless chain is a bug.
     for (let round = 0; machine.woken && machine.node && machine.turning; round++) {
-      if (round === 1000) throw new Error('the node asked for a thousand turns in a row');
+      if (round === 1000) throw new Error('the node requested 1000 iterations in a row');
       machine.woken = false;
       this.#trace.add(this.#schedule.now, EVENT.endTurn, machine.index, 0, 0);
       machine.node.endTurn();
@@ -496,7 +496,7 @@ export class Cluster {
     if (startsAgain) this.#schedule.after(0, () => this.start(index));
     this.network.detach(index, silent);
     this.#trace.add(this.#schedule.now, EVENT.crash, index, silent ? 1 : 0, 0);
-    this.#trace.say(this.#schedule.now, () => `${machine.id} ends${silent ? ' without a word' : ''}`);
+    this.#trace.say(this.#schedule.now, () => `${machine.id} exits${silent ? ' silently' : ''}`);
     this.onEnd?.(machine);
   }
 

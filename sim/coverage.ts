@@ -25,7 +25,7 @@ export const SHARES_MIN = {
 export type CoveredOracle = keyof typeof SHARES_MIN;
 
 /** The counts of one run, as plain JSON. */
-export type KeyCounts = Partial<Record<CoveredOracle, { judged: number; skipped: number }>>;
+export type KeyCounts = Partial<Record<CoveredOracle, { checked: number; skipped: number }>>;
 
 /** The oracles of one run count their keys here. */
 export class Coverage {
@@ -34,8 +34,8 @@ export class Coverage {
   /** Counts keys as checked or skipped. A key whose history was only partly checked counts as skipped. */
   count(oracle: CoveredOracle, isJudged: boolean, keys = 1): void {
     if (keys === 0) return;
-    this.counts[oracle] ??= { judged: 0, skipped: 0 };
-    this.counts[oracle][isJudged ? 'judged' : 'skipped'] += keys;
+    this.counts[oracle] ??= { checked: 0, skipped: 0 };
+    this.counts[oracle][isJudged ? 'checked' : 'skipped'] += keys;
   }
 }
 
@@ -48,17 +48,17 @@ const allApplyWithin = 500;
 /** The coverage of a sweep. */
 export class SweepCoverage {
   #runs = 0;
-  readonly #totals: Map<string, { runs: number; shares: number; judged: number; skipped: number }> = new Map(
-    Object.keys(SHARES_MIN).map((oracle) => [oracle, { runs: 0, shares: 0, judged: 0, skipped: 0 }]),
+  readonly #totals: Map<string, { runs: number; shares: number; checked: number; skipped: number }> = new Map(
+    Object.keys(SHARES_MIN).map((oracle) => [oracle, { runs: 0, shares: 0, checked: 0, skipped: 0 }]),
   );
 
   add(counts: KeyCounts): void {
     this.#runs++;
-    for (const [oracle, { judged, skipped }] of Object.entries(counts)) {
+    for (const [oracle, { checked, skipped }] of Object.entries(counts)) {
       const total = this.#totals.get(oracle)!;
       total.runs++;
-      total.shares += judged / (judged + skipped);
-      total.judged += judged;
+      total.shares += checked / (checked + skipped);
+      total.checked += checked;
       total.skipped += skipped;
     }
   }
@@ -67,11 +67,11 @@ export class SweepCoverage {
   lines(): string[] {
     const line = ([name, ...cells]: readonly (string | number)[]): string =>
       String(name).padEnd(13) + cells.map((cell) => String(cell).padStart(14)).join('');
-    const rows = [...this.#totals].map(([oracle, { runs, shares, judged, skipped }]) => {
+    const rows = [...this.#totals].map(([oracle, { runs, shares, checked, skipped }]) => {
       const share = runs === 0 ? '-' : percent(shares / runs);
-      return line([oracle, runs, judged, skipped, share, percent(SHARES_MIN[oracle as CoveredOracle])]);
+      return line([oracle, runs, checked, skipped, share, percent(SHARES_MIN[oracle as CoveredOracle])]);
     });
-    return [line(['oracle', 'runs', 'keys judged', 'keys skipped', 'share a run', 'minimum']), ...rows];
+    return [line(['oracle', 'runs', 'keys checked', 'keys skipped', 'mean share', 'minimum']), ...rows];
   }
 
   /**
@@ -87,7 +87,7 @@ export class SweepCoverage {
       const least = SHARES_MIN[oracle as CoveredOracle];
       const margin = Math.sqrt(Math.log(1 / falseAlarmChance) / (2 * runs));
       if (shares / runs + margin >= least) return [];
-      return `oracle ${oracle} judged ${percent(shares / runs)} of the keys of ${runs} runs; the minimum is ${percent(least)}`;
+      return `oracle ${oracle} checked ${percent(shares / runs)} of the keys of ${runs} runs; the minimum is ${percent(least)}`;
     });
   }
 }

@@ -239,7 +239,7 @@ export class SimVolume {
     this.changes++;
     const content = this.#contentOf(name);
     const at = bit >>> 3;
-    assert(at < content.size, 'a bit to flip lies in the file');
+    assert(at < content.size, 'the bit to flip is within the file');
     content.bytes[at]! ^= 1 << (bit & 7);
     const { durable } = content;
     if (at < durable.length) durable[at]! ^= 1 << (bit & 7);
@@ -289,7 +289,7 @@ export class SimVolume {
 
   #contentOf(name: string): SimContent {
     const content = this.#names.get(name);
-    assert(content !== undefined, 'the file is there');
+    assert(content !== undefined, 'the file exists');
     return content;
   }
 
@@ -497,7 +497,7 @@ class SimFile implements DiskFile {
   }
 
   truncate(size: number): void {
-    assert(!this.#closed, 'a closed file is not cut');
+    assert(!this.#closed, 'a closed file is not truncated');
     this.#disk.step(() => {
       this.#disk.changed();
       this.#content.truncate(size);

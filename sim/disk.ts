@@ -331,7 +331,7 @@ const RUN_LENGTHS: Compression = {
       bytes.fill(packed[i + 1]!, at, at + packed[i]!);
       at += packed[i]!;
     }
-    if (at !== length) throw new RangeError('not what was packed');
+    if (at !== length) throw new RangeError('decompressed length does not match');
     return bytes;
   },
 };

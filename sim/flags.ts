@@ -8,18 +8,18 @@ import { parseArgs } from 'node:util';
 export const USAGE = `npm run sim -- [options]
 
   --seed 17 [--trace]         one run, with its log
-  --seeds 1000 [--from 5000]  a sweep (default: 100 seeds from 1); --workers 2 shares it among processes
-  --plan FILE                 a plan as printed by --shrink or --print-plan
-  --seed 17 --shrink          the smallest plan that fails as this one does
-  --seed 17 --print-plan      the plan of a seed
+  --seeds 1000 [--from 5000]  a sweep (default: 100 seeds from 1); --workers 2 uses two processes
+  --plan FILE                 replay a plan printed by --shrink or --print-plan
+  --seed 17 --shrink          minimize the seed's failing plan
+  --seed 17 --print-plan      print the seed's plan
   --seed 17 --check-determinism
-                              whether a second process gives the same run
-  --churn                     in every plan members come and go; with any of the above
-  --seed 17 --bug NAME        with a planted bug (sim/mutants/), on the plans that reveal it
-  --bugs                      hunts every planted bug that has such plans
-  --seeds 500 --ci            what npm test runs: sweep, determinism
+                              check that a second process produces the same trace hash
+  --churn                     topology changes in every plan; combines with the options above
+  --seed 17 --bug NAME        run a mutant (sim/mutants/) on a plan of its targeted search
+  --bugs                      run the targeted search of every mutant that has one
+  --seeds 500 --ci            a sweep and a determinism check, as in npm test
 
-Exit code: 0 nothing failed; 1 a promise was broken; 2 the command line cannot be used.`;
+Exit code: 0 passed; 1 a check failed; 2 invalid command line.`;
 
 /** An invalid command line. */
 export class UsageError extends Error {}

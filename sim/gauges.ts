@@ -16,7 +16,7 @@ export function overLimits(machine: Machine, plan: Plan): string[] {
   const over: string[] = [];
   const { requestsInFlight, writesUnsettled, hintBytes } = node.figures();
   const check = (what: string, size: number, limit: number): void => {
-    if (size > limit) over.push(`${machine.id}: ${size} ${what}, beyond the limit of ${limit}`);
+    if (size > limit) over.push(`${machine.id}: ${size} ${what}, over the limit of ${limit}`);
   };
   // An update counts once as a waiting request, and again while its read or write is in flight. An update of
   // a collection may write any number of parts.
@@ -25,7 +25,7 @@ export function overLimits(machine: Machine, plan: Plan): string[] {
   // update may add a read, a prepare phase and an accept phase. A rebuild also fetches the consensus records
   // of each partition that it compares.
   const flightsMax = (flightsFactor + 4) * plan.requestsMax + COMPARISONS_MAX;
-  check('flights', requestsInFlight + writesUnsettled, flightsMax);
+  check('requests and unsettled writes in flight', requestsInFlight + writesUnsettled, flightsMax);
   // `status` is expensive, so call it only if the total of all hints exceeds the limit for one member.
   if (hintBytes <= plan.upkeep.hintBytesMax) return over;
   const { hints } = node.status();

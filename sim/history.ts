@@ -72,7 +72,7 @@ export function elementsText(elements: readonly Element[]): string {
 export function toldText({ before, given, count }: Told): string {
   const parts = [
     ...(before === undefined ? [] : [`found ${elementsText(before)}`]),
-    ...(given.length === 0 ? [] : [`given ${elementsText(given)}`]),
+    ...(given.length === 0 ? [] : [`popped ${elementsText(given)}`]),
     ...(count === undefined ? [] : [String(count)]),
   ];
   return parts.join(', ') || 'done';
@@ -189,7 +189,7 @@ export class Witness {
     const twice = [...this.#stampsBefore].filter(([, stamp]) => !isDead(stamp));
     return [
       ...this.#oddities,
-      ...twice.map(([id]) => `the value of request ${id} is stored with two different stamps`),
+      ...twice.map(([id]) => `the value of request ${id} is stored with two different timestamps`),
     ];
   }
 
@@ -290,7 +290,7 @@ export class Witness {
     const before = counters.get(counter);
     if (before === undefined) counters.set(counter, mark);
     else if (before !== mark)
-      this.#oddities.push(`dot (${actor}, ${counter}) was given to two different rows`);
+      this.#oddities.push(`dot (${actor}, ${counter}) was used for two different rows`);
   }
 }
 

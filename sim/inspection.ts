@@ -170,7 +170,7 @@ export function inspectStrays(cluster: Cluster): string[] {
     const strays = [...disk.entries()].filter(
       ([key]) => isRowKey(key) && !topology.isHolder(topology.read.partitionOfSlot(rowKeySlot(key)), id),
     );
-    return strays.length === 0 ? [] : [`${id} holds ${strays.length} rows of slots that others own`];
+    return strays.length === 0 ? [] : [`${id} holds ${strays.length} orphaned rows`];
   });
 }
 
@@ -180,7 +180,7 @@ export function inspectStrays(cluster: Cluster): string[] {
  */
 export function unsettledTopology(cluster: Cluster): string[] {
   const { topology } = cluster;
-  if (topology === undefined) return ['nobody runs'];
+  if (topology === undefined) return ['no node is running'];
   const ills: string[] = [];
   const { epoch, phase, change } = topology;
   if (phase !== 'steady')
@@ -189,12 +189,12 @@ export function unsettledTopology(cluster: Cluster): string[] {
   if (topology.ghosts.length > 0) ills.push(`the table still names ${topology.ghosts.join(', ')}`);
   for (const { id, node } of cluster.present) {
     if (node !== undefined && node.topology.epoch !== epoch)
-      ills.push(`${id} knows epoch ${node.topology.epoch} of ${epoch}`);
-    if (!topology.has(id)) ills.push(`${id} is no member, and has not ended`);
+      ills.push(`${id} is at epoch ${node.topology.epoch}, not ${epoch}`);
+    if (!topology.has(id)) ills.push(`${id} is not a member but is still running`);
   }
   for (const id of topology.members.map((member) => member.id)) {
     if (!cluster.present.some((machine) => machine.id === id))
-      ills.push(`${id} is a member and does not run`);
+      ills.push(`${id} is a member but is not running`);
   }
   return [...ills, ...inspectStrays(cluster)];
 }

@@ -104,7 +104,7 @@ function describe(result: RunResult): string {
   const quorum = `N=${plan.n} R=${plan.r} W=${plan.w}${plan.strict ? ' strict' : ''}`;
   return (
     `seed ${plan.seed}: ${plan.nodes} nodes, ${quorum}, ${plan.durability}, ${plan.faults.length} faults, ` +
-    (plan.churn === undefined ? '' : `${plan.churn.changes.length} changes of the members, `) +
+    (plan.churn === undefined ? '' : `${plan.churn.changes.length} topology changes, `) +
     `${result.opsOk} of ${result.ops} requests ok, ${result.events} events in ${Math.round(result.virtualMs)} ms ` +
     `of virtual time, hash ${result.hash}`
   );
@@ -194,7 +194,7 @@ async function huntAll(): Promise<number> {
     say(`${caughtBy === undefined ? 'MISSED' : 'caught'} ${one.bug} (${bugNamed(one.bug).bug}) ${how}`);
     if (caughtBy !== undefined) say(`    ${finding}`);
     if (falseAlarms.length === 0) continue;
-    say(`    FALSE ALARM: without the bug these seeds of its plans fail: ${falseAlarms.join(' ')}`);
+    say(`    FALSE POSITIVE: these seeds also fail on the original code: ${falseAlarms.join(' ')}`);
     say(`    replay: the plans of ${one.bug} in sim/targeted-search.ts`);
   }
   return failed;

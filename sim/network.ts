@@ -1,15 +1,14 @@
 /**
- * The simulated network: the twin of the TCP transport.
+ * The simulated network, which replaces the TCP transport.
  *
- * There is a pipe, a connection of one direction, each way between each two nodes. Frames come out in the order they
- * went in, each after its own delay (or after the one before it). What TCP does to a program is what happens here: a
- * cut link holds the frames back and lets them out after it heals; a broken pipe loses what was in it, or hands over
- * the first few and loses the rest; a dead peer is told at once (its process ended) or only after a long silence (its
- * power went). Late frames of an old pipe may arrive while a new one is open.
+ * Each pair of nodes has one connection per direction. Frames arrive in order, each after a random delay.
+ * Faults behave as in TCP. A blocked link holds frames back until it heals. A broken connection loses all but
+ * the first few of its frames. A peer's death is noticed at once if its process exited, and only after a long
+ * silence if it lost power. Late frames of an old connection may arrive while a new one is open.
  *
- * And worse than TCP on request (`trouble`): single frames are lost, come twice or overtake others, so that the
- * promises do not lean on what a pipe gives; and a pipe may be half open, that is, swallow everything while
- * its sender believes in it.
+ * On request (`setLinkFaults`), the network is worse than TCP: it drops, duplicates or reorders single frames, so
+ * that the guarantees do not depend on the transport. A connection may also be half-open, discarding
+ * everything without the sender's knowledge.
  */
 
 import { readU32 } from '../src/base/bytes.ts';
@@ -24,45 +23,45 @@ import {
 import type { Micros, Schedule } from './schedule.ts';
 import { EVENT, type Trace } from './trace.ts';
 
-/** How the network behaves when nothing is wrong with it. Times in microseconds. */
+/** The fault-free behaviour of the network. Times are in microseconds. */
 export interface NetworkProfile {
-  /** The least time a frame takes. */
+  /** Minimum latency of a frame. */
   readonly delayMinUs: number;
-  /** Added on average, exponentially distributed. */
+  /** Mean of the additional, exponentially distributed latency. */
   readonly delayMeanUs: number;
-  /** Share of frames (0 to 1) that take up to `delayTailUs` more. */
+  /** Fraction of frames that take up to `delayTailUs` longer. */
   readonly tailShare: number;
   readonly delayTailUs: number;
-  /** Frames one pipe holds; `send` refuses more. */
+  /** Capacity of a connection in frames. `send` rejects any more. */
   readonly queueFramesMax: number;
 }
 
-/** What happens to frames of one direction: shares of them, 0 to 1, and a delay of all. */
+/** The faults of one direction of a link: three probabilities per frame, and a delay for all frames. */
 export interface LinkTrouble {
-  /** Lost, although those after them arrive. */
+  /** The frame is lost, although later ones arrive. */
   readonly drop: number;
-  /** Delivered a second time, later. */
+  /** The frame is delivered again later. */
   readonly double: number;
-  /** Delivered behind frames that were sent after them. */
+  /** The frame is delivered after later frames. */
   readonly reorder: number;
   readonly delayUs: number;
 }
 
 const NO_TROUBLE: LinkTrouble = { drop: 0, double: 0, reorder: 0, delayUs: 0 };
 
-/** A frame out of order comes at most so much late. */
+/** Maximum extra delay of a reordered or duplicated frame. */
 const STRAY_MAX_US = 150_000;
 
-/** No frame takes longer, however slow the link. */
+/** Maximum latency, however slow the link. */
 const DELAY_MAX_US = 1_500_000;
 
 const slabBytes = 64 * 1024;
 
-/** What the network tells of, and asks: the side of the cluster. */
+/** The network's callbacks into the cluster. */
 export interface NetworkHost {
-  /** Runs an input of node `index` now, or keeps it while the node is frozen. */
+  /** Runs an input on node `index`, or queues it while the node is frozen. */
   input(index: number, run: (handler: TransportHandler) => void): void;
-  /** Whether the process can answer a dial now. */
+  /** Returns true if the process can accept a connection now. */
   reachable(index: number): boolean;
 }
 
@@ -71,28 +70,30 @@ interface Queued {
   readonly at: Micros;
 }
 
-/** One direction between two nodes. */
+/** A one-way connection between two nodes. */
 class Pipe {
   readonly from: number;
   readonly to: number;
   up = false;
   dialing = false;
-  /** Lives of sender and receiver when it was opened: a frame never reaches another process. */
+  /**
+   * Incarnations of sender and receiver when the connection opened. A frame never reaches a later process.
+   */
   fromLife = 0;
   toLife = 0;
-  /** Nothing passes: the link is cut in this direction. */
+  /** Number of network partitions that block this direction. */
   blocked = 0;
-  /** The peer lost its power: what is sent vanishes, until the silence is noticed. */
+  /** The connection is half-open: frames are discarded until the sender notices. */
   deaf = false;
-  /** The sender wants a pipe: its receiver is a member, as far as it knows. */
+  /** True if the sender considers the receiver a member, and so keeps a connection to it. */
   wanted = false;
-  /** Dials are answered with a reset. */
+  /** True if connection attempts are refused. */
   refused = false;
   slowFactor = 1;
   corruptNext = 0;
   trouble: LinkTrouble = NO_TROUBLE;
   lastAt: Micros = 0;
-  /** When it is looked at next; infinity if that is not scheduled. */
+  /** Time of the next delivery event; infinity if none is scheduled. */
   pumpAt: Micros = Number.POSITIVE_INFINITY;
   queue: Queued[] = [];
   head = 0;
@@ -111,12 +112,12 @@ class Pipe {
 }
 
 export class SimNetwork {
-  /** Frames damaged on the way, for the figures of a run. */
+  /** Number of frames corrupted in transit. */
   framesCorrupted = 0;
-  /** Frames lost, doubled or put out of order one by one. */
+  /** Numbers of frames that were dropped, and that were duplicated or reordered. */
   framesDropped = 0;
   framesStrayed = 0;
-  /** Pipes refuse nothing, however few frames the plan lets them hold. */
+  /** If true, `queueFramesMax` is ignored. */
   isRoomy = false;
   #healed = false;
   readonly #schedule: Schedule;
@@ -128,11 +129,11 @@ export class SimNetwork {
   readonly #pipes: Pipe[][] = [];
   readonly #lives: number[];
   readonly #alive: boolean[];
-  /** Whom each process takes for a member, as far as it was told in this life: others are not welcomed. */
+  /** The members known to each process. It rejects connections from other nodes. */
   readonly #known: (ReadonlySet<NodeId> | undefined)[];
-  /** Where each process believes the others, as far as it was told. */
+  /** The peer addresses known to each process. */
   readonly #addresses: ReadonlyMap<NodeId, string>[];
-  /** Frames lie in here, one behind the other: who sent one may write over its own memory at once. */
+  /** Frames are copied into this slab, because a sender may reuse its buffer at once. */
   #slab: Uint8Array = new Uint8Array(0);
   #slabUsed = 0;
 
@@ -160,7 +161,7 @@ export class SimNetwork {
     }
   }
 
-  /** A process of node `index` begins: it dials the members it knows. Returns its transport. */
+  /** Attaches a new process of node `index`, dials the members that it knows, and returns its transport. */
   attach(index: number, members: readonly NodeId[]): Transport {
     this.#alive[index] = true;
     this.#known[index] = new Set(members);
@@ -171,7 +172,7 @@ export class SimNetwork {
       const outward = this.#pipes[index]![peer]!;
       outward.wanted = members.includes(this.#ids[peer]!);
       if (outward.wanted) this.#dial(outward, this.#prng.below(2000));
-      // A pipe to the life before answers its first frame with a reset.
+      // A connection to the previous incarnation is reset by its next frame.
       const inward = this.#pipes[peer]![index]!;
       if (inward.up && inward.toLife !== life) {
         this.#schedule.after(this.#delay(inward), () => {
@@ -196,8 +197,8 @@ export class SimNetwork {
   }
 
   /**
-   * The process of node `index` is gone. After a crash of the process the kernel still sends some of
-   * what it had and tells the peers; after a power loss (`silent`) the peers hear nothing.
+   * Detaches the process of node `index`. After a crash, the kernel still sends some buffered frames and
+   * closes the connections. After a power loss (`silent`), the peers receive nothing.
    */
   detach(index: number, silent: boolean): void {
     this.#alive[index] = false;
@@ -220,7 +221,7 @@ export class SimNetwork {
     }
   }
 
-  /** The members are these: what is in the pipes of others still arrives, and they are not dialled again. */
+  /** Updates a node's peers. Connections to removed peers drain, and are not dialled again. */
   #setPeers(index: number, peers: readonly PeerAddress[]): void {
     const before = this.#addresses[index]!;
     const after = new Map(peers.map(({ id, host, peerPort }) => [id, `${host}:${peerPort}`]));
@@ -245,7 +246,7 @@ export class SimNetwork {
     }
   }
 
-  /** Ends the pipes of both directions with somebody who is no member any more, unless it is one again. */
+  /** Returns a callback that closes both connections with a former member, unless it has rejoined. */
   #parting(index: number, peer: number): () => void {
     const life = this.#lives[index]!;
     return () => {
@@ -257,14 +258,14 @@ export class SimNetwork {
     };
   }
 
-  /** Closes a pipe that is not wanted any more, without a word to its owner. */
+  /** Closes a connection without notifying its sender. */
   #hangUp(pipe: Pipe): void {
     pipe.up = false;
     pipe.deaf = false;
     pipe.clear();
   }
 
-  /** Cuts one direction. Cuts add up: each needs its own `mend`. */
+  /** Blocks one direction. Calls nest: each needs its own `unblock`. */
   cut(from: number, to: number): void {
     this.#pipes[from]![to]!.blocked++;
   }
@@ -275,7 +276,7 @@ export class SimNetwork {
     if (pipe.blocked === 0) this.#resume(pipe);
   }
 
-  /** Mends everything, makes everything as fast as it was, and from now on without outliers. */
+  /** Heals all links, restores their normal latency, and disables tail latency. */
   healAll(): void {
     this.#healed = true;
     for (const row of this.#pipes) {
@@ -291,32 +292,32 @@ export class SimNetwork {
     }
   }
 
-  /** Breaks one direction and refuses its dials, until called with false: a firewall's rule. */
+  /** Like a firewall rule, breaks one direction and refuses new connections until called with false. */
   refuse(from: number, to: number, refused: boolean): void {
     const pipe = this.#pipes[from]![to]!;
     pipe.refused = refused;
     if (refused) this.#break(pipe, 'connection refused');
   }
 
-  /** Multiplies the delays of one direction; 1 is as before. */
+  /** Multiplies the latency of one direction; 1 restores it. */
   slow(from: number, to: number, factor: number): void {
     this.#pipes[from]![to]!.slowFactor = factor;
   }
 
-  /** Breaks a pipe, as a middlebox or a dying kernel does. */
+  /** Resets a connection, as a middlebox might. */
   breakPipe(from: number, to: number): void {
     this.#break(this.#pipes[from]![to]!, 'connection reset');
   }
 
-  /** Mistreats frames of one direction from now on; what is left out stays as it is. */
+  /** Sets the frame faults of one direction. Omitted fields keep their values. */
   trouble(from: number, to: number, change: Partial<LinkTrouble>): void {
     const pipe = this.#pipes[from]![to]!;
     pipe.trouble = { ...pipe.trouble, ...change };
   }
 
   /**
-   * The pipe of one direction swallows everything from now on and its sender is not told, as after a
-   * middlebox forgot the connection. Only a fresh pipe helps.
+   * Makes one direction discard all frames without notifying the sender, as if a middlebox had dropped the
+   * connection's state. Only reconnecting helps.
    */
   halfOpen(from: number, to: number): void {
     const pipe = this.#pipes[from]![to]!;
@@ -325,7 +326,7 @@ export class SimNetwork {
     pipe.clear();
   }
 
-  /** Damages the next `count` frames of one direction. */
+  /** Corrupts the next `count` frames of one direction. */
   corrupt(from: number, to: number, count: number): void {
     this.#pipes[from]![to]!.corruptNext += count;
   }
@@ -361,7 +362,10 @@ export class SimNetwork {
     return copy;
   }
 
-  /** @returns whether the frame is lost or goes its own way. */
+  /**
+   * Applies the link's frame faults. Returns true if the frame was dropped or reordered, and must not be
+   * queued.
+   */
   #mistreat(pipe: Pipe, frame: Uint8Array): boolean {
     const { drop, double, reorder } = pipe.trouble;
     if (drop > 0 && this.#prng.chance(drop)) {
@@ -378,7 +382,7 @@ export class SimNetwork {
     return true;
   }
 
-  /** A frame that goes its own way; it does not pass a link that is cut when its time comes. */
+  /** Delivers a frame outside the queue, unless the link is blocked at its arrival time. */
   #stray(pipe: Pipe, frame: Uint8Array): void {
     this.framesStrayed++;
     const { fromLife, toLife } = pipe;
@@ -420,9 +424,9 @@ export class SimNetwork {
     this.#schedule.at(at, pipe.pump);
   }
 
-  /** Delivers the first frame, if its time has come. */
+  /** Delivers the first frame if it is due. */
   #pump(pipe: Pipe): void {
-    // An event that was set for the frames of a broken pipe is in vain.
+    // Ignore a stale event that was scheduled for a connection that has since broken.
     if (this.#schedule.now < pipe.pumpAt) return;
     pipe.pumpAt = Number.POSITIVE_INFINITY;
     if (pipe.blocked > 0 || pipe.head >= pipe.queue.length) return;
@@ -435,7 +439,7 @@ export class SimNetwork {
     this.#arm(pipe);
   }
 
-  /** Nothing reaches another process, nor follows the connection of a later process of its sender. */
+  /** Delivers a frame, unless the receiver has restarted or a later process of the sender has connected. */
   #deliver(pipe: Pipe, fromLife: number, toLife: number, frame: Uint8Array): void {
     const { from, to } = pipe;
     if (this.#lives[to] !== toLife || fromLife < pipe.fromLife) return;
@@ -454,7 +458,10 @@ export class SimNetwork {
     this.#host.input(to, (handler) => handler.frame(this.#ids[from]!, frame));
   }
 
-  /** After a cut healed: what was held back comes out after a retransmission. */
+  /**
+   * After a network partition heals, delivers the held frames after a retransmission delay, and redials if
+   * needed.
+   */
   #resume(pipe: Pipe): void {
     if (pipe.head < pipe.queue.length && pipe.pumpAt === Number.POSITIVE_INFINITY) {
       let at = this.#schedule.now + this.#prng.between(1000, 200_000);
@@ -471,7 +478,7 @@ export class SimNetwork {
     if (!pipe.up && pipe.wanted && this.#alive[pipe.from] && pipe.from !== pipe.to) this.#dial(pipe, 0);
   }
 
-  /** A frame that a slow link would have kept for long comes soon. */
+  /** Caps the remaining delay of frames that a slow link was holding. */
   #hasten(pipe: Pipe): void {
     const soon = this.#schedule.now + 200_000;
     if (pipe.lastAt <= soon) return;
@@ -481,7 +488,7 @@ export class SimNetwork {
     this.#arm(pipe);
   }
 
-  /** Loses the tail of what is in the pipe; the first few frames still arrive, perhaps very late. */
+  /** Drops the tail of the queue. The first few frames still arrive, possibly very late. */
   #spill(pipe: Pipe): void {
     if (pipe.blocked === 0) {
       const { fromLife, toLife } = pipe;
@@ -503,13 +510,13 @@ export class SimNetwork {
     this.#schedule.after(0, () => {
       if (this.#lives[pipe.from] !== life || !pipe.wanted) return;
       this.#trace.add(this.#schedule.now, EVENT.pipeDown, pipe.from, pipe.to, 0);
-      this.#trace.say(this.#schedule.now, () => `${this.#name(pipe)} pipe down: ${reason}`);
+      this.#trace.say(this.#schedule.now, () => `${this.#name(pipe)} connection down: ${reason}`);
       this.#host.input(pipe.from, (handler) => handler.peerDown(this.#ids[pipe.to]!, reason));
       this.#dial(pipe, this.#prng.between(1000, 50_000));
     });
   }
 
-  /** Dials until it is answered: a round trip in which neither direction is cut. */
+  /** Dials until the connection succeeds, which takes a round trip with neither direction blocked. */
   #dial(pipe: Pipe, wait: Micros): void {
     if (pipe.dialing) return;
     pipe.dialing = true;
@@ -517,7 +524,7 @@ export class SimNetwork {
     const attempt = (): void => {
       if (this.#lives[pipe.from] !== life) {
         pipe.dialing = false;
-        // A newer life of the process found the old dial in its way: it goes on in its place.
+        // If a newer process skipped its dial because this one was pending, dial for it.
         if (this.#alive[pipe.from] && !pipe.up && pipe.wanted) this.#dial(pipe, 0);
         return;
       }
@@ -545,7 +552,7 @@ export class SimNetwork {
     pipe.toLife = this.#lives[pipe.to]!;
     pipe.lastAt = this.#schedule.now;
     this.#trace.add(this.#schedule.now, EVENT.pipeUp, pipe.from, pipe.to, 0);
-    this.#trace.say(this.#schedule.now, () => `${this.#name(pipe)} pipe up`);
+    this.#trace.say(this.#schedule.now, () => `${this.#name(pipe)} connection up`);
     this.#host.input(pipe.from, (handler) => handler.peerUp(this.#ids[pipe.to]!));
   }
 

@@ -8,9 +8,12 @@ import type { PlanFault } from './faults.ts';
 import type { NetworkProfile } from './network.ts';
 
 /**
- * What a client does to a collection. `take`: it pops, and of a stream it is given what its group has not read. `remove` trims a stream.
- * `clear` is DEL. `drain` gives all that a group was given or is to be given. `again` adds to a set or sorted set the very element that an
- * earlier request added, whether it is still there or not.
+ * An operation on a collection.
+ * - `take` pops an element, or reads new stream entries through the consumer group.
+ * - `remove` on a stream trims it.
+ * - `clear` is DEL.
+ * - `drain` returns all pending and undelivered entries of the consumer group.
+ * - `again` re-adds an earlier request's element to a set or sorted set, whether or not it is still there.
  */
 export type Deed =
   | 'read'
@@ -24,14 +27,17 @@ export type Deed =
   | 'expire'
   | 'drain';
 
-/** A request on a collection, as the plan has it. */
+/** A planned request on a collection. */
 export interface CollectionRequest {
   readonly deed: Deed;
   /** The field or member of a hash or sorted set. */
   readonly name: string;
-  /** Of a removal from a set or list, and of `again`: which of the elements added so far, modulo their number. */
+  /**
+   * For a removal from a set or list, and for `again`: an index into the elements added so far, modulo their
+   * number.
+   */
   readonly choice: number;
-  /** It reads all before it changes something, in one transaction; a read is one itself. */
+  /** If true, the request first reads the whole collection, in the same transaction as its operation. */
   readonly looks: boolean;
   /** For `expire`. */
   readonly ttlMs: number;
@@ -45,11 +51,11 @@ export interface NotificationsPlan {
 }
 
 /**
- * What a client asks for; `commands.ts` has the Redis commands.
- *
- * - Registers: `read`, `versions`, `write`, `expire` (a write with a time to live), `setnx`, `del`, and `delete`: a
+ * The kind of a request; `commands.ts` has the Redis commands.
+ * - Registers: `read`, `versions`, `write`, `expire` (a write with a TTL), `setnx`, `del`, and `delete`: a
  *   blind tombstone that names its request, so that oracles know its timestamp.
- * - Registers with twins: also `exists`, and `touch`, which rewrites the twin alone without changing its value.
+ * - Registers with twins: also `exists`, and `touch`, which rewrites only the twin without changing its
+ *   value.
  * - Counters: `incr`, and `sum` to read one.
  * - Tokens: `place`, `rename`, `locate`.
  * - Sessions: `open`, `renew`, `check`.
@@ -64,44 +70,44 @@ export type OpKind =
   | 'collection';
 
 /**
- * One request of a client: when, from which node, what. Its value is unique and made from its place. Consecutive requests with
- * the same time and node are one pipeline.
+ * A planned client request. Its value is unique, derived from its position in the history. Consecutive
+ * requests with the same time and node form one pipeline.
  */
 export interface PlanOp {
   readonly atMs: number;
-  /** The node the client talks to; if it is down, the next one that is up. */
+  /** The node that the client connects to. If it is down, the client uses the next one that is up. */
   readonly node: number;
   readonly kind: OpKind;
   /** Number of the key. */
   readonly key: number;
-  /** Bytes the value is padded with. */
+  /** Number of padding bytes in the value. */
   readonly padBytes?: number;
-  /** For `expire` and `open`: how long the value lives. */
+  /** The TTL, for `expire` and `open`. */
   readonly ttlMs?: number;
   /**
-   * Under policy `siblings`: who asks. A client keeps the context of its last `versions` of a key, however old,
-   * and writes the key with it; a write of nobody, or of a client that has none, is blind.
+   * The client's number, under policy `siblings`. A client writes a key with the context of its last
+   * `versions` read, however old. A write without a client or context is blind.
    */
   readonly client?: number;
-  /** What a request on a collection asks for. */
+  /** Present if `kind` is `collection`. */
   readonly collection?: CollectionRequest;
-  /** The write is under `last-write-wins` although the plan is not. */
+  /** The write uses `last-write-wins` in a plan with siblings. */
   readonly plain?: true;
   /** The command to use, where several can express the request. */
   readonly command?: 'MGET' | 'MSET' | 'MULTI' | 'GETDEL' | 'PEXPIRE' | 'PERSIST';
-  /** The request names the plan's policy itself, with DURE.WITH or DURE.CONSISTENCY. */
+  /** The request specifies the plan's policy explicitly, with DURE.WITH or DURE.CONSISTENCY. */
   readonly namesPolicy?: true;
-  /** For `rename`: the place that the token moves to. */
+  /** For `rename`: the key that the token moves to. */
   readonly to?: 1 | 2;
 }
 
-/** What is drawn of a plan whose keys are under policy `siblings`. */
+/** The settings of a plan with policy `siblings`. */
 export interface SiblingsPlan {
   /** `siblingsMax` of the nodes. */
   readonly max: number;
 }
 
-/** How nodes keep their replicas equal, and how narrow their limits are. As in `NodeLimits`. */
+/** Settings of anti-entropy, hinted handoff and tombstone collection, as in `NodeLimits`. */
 export interface Upkeep {
   readonly repairIntervalMs: number;
   readonly horizonIntervalMs: number;
@@ -109,7 +115,7 @@ export interface Upkeep {
   readonly hintBytesMax: number;
   readonly handoffBytesPerSecond: number;
   readonly repairMessageBytes?: number;
-  /** After recovery so much time passes before anybody reads, milliseconds: tombstones are collected. */
+  /** Idle time between recovery and verification, in milliseconds, during which tombstones are collected. */
   readonly lingerMs: number;
 }
 
@@ -123,14 +129,14 @@ export interface Plan {
   readonly strict: boolean;
   /** Present if all keys are under policy `siblings`. */
   readonly siblings?: SiblingsPlan;
-  /** Present if members come and go. */
+  /** Present if the topology changes. */
   readonly churn?: ChurnPlan;
   /** Present if keyspace notifications are on. */
   readonly notifications?: NotificationsPlan;
   readonly durability: 'always' | 'interval';
   readonly requestTimeoutMs: number;
   readonly requestsMax: number;
-  /** Present if collections lie in several rows when they are still small. */
+  /** Present if even small collections are split into parts. */
   readonly parts?: PartLimits;
   readonly tickMs: number;
   readonly turnUs: number;
@@ -139,7 +145,7 @@ export interface Plan {
   readonly clocks: readonly ClockFaults[];
   readonly upkeep: Upkeep;
   readonly keys: number;
-  /** The first so many registers are always written together with a twin in their slot. */
+  /** Number of registers, from the first, that are always written together with a twin in their slot. */
   readonly twinned?: number;
   readonly ops: readonly PlanOp[];
   readonly faults: readonly PlanFault[];

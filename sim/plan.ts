@@ -1,10 +1,10 @@
 /**
- * Plans: everything that is decided before a run begins, as plain JSON.
+ * A plan is everything that is decided before a run begins, as plain JSON.
  *
- * Swarm testing (Groce et al. 2012): each seed draws its own kind of cluster, its own policy and its
- * own few kinds of fault, because a run in which everything happens at once hides as much as it
- * finds. What a plan leaves open (each frame's delay, which batch a crash loses) is drawn during the
- * run from `seed`, so a plan gives one run. Being data, a plan can be printed, replayed, and cut down.
+ * Following swarm testing (Groce et al. 2012), each seed draws its own cluster, policy and few kinds of
+ * fault, because a run that mixes everything hides as many bugs as it finds. The remaining choices, such as
+ * frame delays and which writes a crash loses, are drawn from `seed` during the run, so a plan determines its
+ * run. Plans can be printed, replayed and shrunk.
  */
 
 import { Prng } from '../src/base/prng.ts';
@@ -29,7 +29,7 @@ import { mayReadStale, withSessions } from './session-plan.ts';
 
 export type { OpKind, Plan, PlanOp, SiblingsPlan, Upkeep };
 
-/** What a plan is drawn from; hunts for planted bugs narrow it to what reveals them. */
+/** Constraints on plan generation. Targeted searches use them to expose a mutant. */
 export interface PlanBias {
   readonly nodes?: readonly number[];
   readonly n?: number;
@@ -46,28 +46,28 @@ export interface PlanBias {
   readonly calm?: boolean;
   readonly turnUs?: number;
   readonly durationMs?: number;
-  /** Clocks jump by seconds and hours, in strict plans. */
+  /** If true, clocks in strict plans jump by seconds or hours. */
   readonly wildClocks?: boolean;
-  /** Requests come in so many bursts; 0 for evenly. */
+  /** Number of request bursts; 0 spreads requests evenly. */
   readonly bursts?: number;
   readonly upkeep?: Partial<Upkeep>;
-  /** Members come and go; left out of a bias, they do not. Drawn where there is no bias at all. */
+  /** Whether the topology changes. Defaults to false in a bias, and is random in unbiased plans. */
   readonly churn?: boolean;
   /** Kinds of change to draw from. */
   readonly changeKinds?: readonly PlanChange['kind'][];
-  /** How many changes are asked for, at least and at most. */
+  /** Minimum and maximum number of topology changes. */
   readonly changes?: readonly [number, number];
-  /** Faults strike shortly before or after somebody asks for a change. */
+  /** If true, faults occur shortly before or after a topology change is requested. */
   readonly faultsNearChanges?: boolean;
-  /** Clients use collections too; left out of a bias, they do not. In half of the runs where there is no bias at all. */
+  /** Adds a collection workload. Half of the unbiased plans have one. */
   readonly collections?: CollectionBias;
-  /** Left out of a bias, `last-write-wins`; drawn where there is no bias at all. */
+  /** Whether keys use policy `siblings`. Defaults to false in a bias, and is random in unbiased plans. */
   readonly siblings?: boolean;
-  /** The variations of ordinary plans are drawn too (`withVariations`), as they are where there is no bias at all. */
+  /** If true, `withVariations` is applied, as in unbiased plans. */
   readonly isVaried?: boolean;
 }
 
-/** For plans like any other, but that members come and go. */
+/** Returns a bias for ordinary plans that always have topology changes. */
 export function churnBias(seed: number): PlanBias {
   return {
     churn: true,
@@ -77,7 +77,10 @@ export function churnBias(seed: number): PlanBias {
   };
 }
 
-/** In half of the runs with collections a few elements are enough for several rows, of which nodes may keep few in mind; in two of three some are added again. */
+/**
+ * Draws the settings of a collection workload. Half of the runs split even small collections into parts, some
+ * with a minimal cache, and two thirds re-add elements.
+ */
 function drawCollections(seed: number): CollectionBias {
   const prng = new Prng(seed ^ 0x9a27);
   const hasParts = prng.chance(0.5);
@@ -87,7 +90,7 @@ function drawCollections(seed: number): CollectionBias {
   return hasParts ? { parts, againShare } : { againShare };
 }
 
-/** The plan of a seed. */
+/** Generates the plan of a seed. */
 export function drawPlan(seed: number, bias?: PlanBias): Plan {
   const plan = drawBasePlan(seed, bias);
   return bias === undefined || bias.isVaried ? withVariations(plan) : plan;
@@ -127,7 +130,7 @@ function drawBasePlan(seed: number, given: PlanBias | undefined): Plan {
   const keys = bias.keys ?? prng.pick([1, 2, 3, 5, 8, 12]);
   const skewMax = bias.skewMs ?? prng.pick([0, 0, 20, 200]);
   const skews = prng.fork();
-  // A sequence of its own: what else is drawn stays as it was before there were siblings.
+  // A separate generator, so that these draws do not affect the rest of the plan.
   const dial = new Prng(seed ^ 0x51b1);
   const churnDial = new Prng(seed ^ 0x70b0);
   const churns = bias.churn ?? (given === undefined && churnDial.chance(0.3));
@@ -137,7 +140,7 @@ function drawBasePlan(seed: number, given: PlanBias | undefined): Plan {
       : undefined;
   const machines = nodes + (churn?.spares ?? 0);
   const siblings = bias.siblings ?? (given === undefined && dial.chance(0.35));
-  // In half of the runs whose keys are judged one by one, some are counters, and some are set if nothing is there.
+  // Half of the linearizable plans also use INCR and SETNX.
   const counts = given === undefined && strict && !siblings && new Prng(seed ^ 0x1c05).chance(0.5);
   const flush = new Prng(seed ^ 0xf105).pick([0, 0, 0.04, 0.15]);
   const collectionDial = new Prng(seed ^ 0xc011);
@@ -194,7 +197,7 @@ function drawBasePlan(seed: number, given: PlanBias | undefined): Plan {
           }),
         ),
   };
-  // A write waits for a few operations of the disk, and now and then for those that make room for it.
+  // A write waits for several disk operations, and sometimes for a memtable flush.
   const requestTimeoutMs = Math.max(plan.requestTimeoutMs, plan.disk.delayMeanUs / 8);
   const context = { nodes, durationMs, bias: collections ?? {} };
   const more = collections === undefined ? [] : drawCollectionOps(collectionDial, context);
@@ -203,7 +206,7 @@ function drawBasePlan(seed: number, given: PlanBias | undefined): Plan {
   return { ...plan, ops, requestTimeoutMs };
 }
 
-/** The same faults, when the members change: a change takes a fraction of a second. */
+/** Moves faults close to topology changes, which last only a fraction of a second. */
 function nearChanges(prng: Prng, faults: PlanFault[], changes: readonly PlanChange[]): PlanFault[] {
   if (changes.length === 0) return faults;
   return faults
@@ -212,8 +215,8 @@ function nearChanges(prng: Prng, faults: PlanFault[], changes: readonly PlanChan
 }
 
 /**
- * So many machines may forget what they acknowledged: they forget their votes too, and the others must be a majority of
- * those that vote on the topology, or nothing can be changed any more (docs/internals/topology.md).
+ * Returns how many machines may lose data. They lose their votes too, so the other voters must remain a
+ * majority, or the topology could never change again (docs/internals/topology.md).
  */
 function silentMost(nodes: number, churn: ChurnPlan | undefined): number {
   if (churn === undefined) return nodes;
@@ -223,7 +226,7 @@ function silentMost(nodes: number, churn: ChurnPlan | undefined): number {
   return Math.max(0, voters - (Math.floor(voters / 2) + 1));
 }
 
-/** R and W. A strict plan always has R+W>N: that is what P6 speaks of. */
+/** Draws R and W. A strict plan always has R+W>N, which P6 requires. */
 function drawQuorum(prng: Prng, n: number, strict: boolean, bias: PlanBias): [number, number] {
   if (bias.r !== undefined && bias.w !== undefined) return [Math.min(n, bias.r), Math.min(n, bias.w)];
   const majority = Math.floor(n / 2) + 1;
@@ -255,7 +258,7 @@ function drawDisk(prng: Prng): DiskProfile {
   };
 }
 
-/** Everything a real node does in minutes happens in seconds here. */
+/** Draws intervals of seconds for work that a real node does every few minutes. */
 function drawUpkeep(prng: Prng): Upkeep {
   const collects = prng.chance(0.4);
   return {
@@ -283,7 +286,7 @@ function drawOps(prng: Prng, context: OpsContext): PlanOp[] {
     context.bias.opKinds ?? drawMix(prng, context.strict),
   ) as [OpKind, number][];
   const total = weights.reduce((sum, [, weight]) => sum + weight, 0);
-  // Clients that come in bursts meet each other; clients that come evenly meet the faults.
+  // Bursts make requests conflict; evenly spread requests overlap more faults.
   const bursts = context.bias.bursts ?? (prng.chance(0.5) ? prng.between(5, 40) : 0);
   const oneNode = prng.chance(0.2);
   const ops: PlanOp[] = [];
@@ -306,7 +309,7 @@ function drawOps(prng: Prng, context: OpsContext): PlanOp[] {
   return ops.sort((a, b) => a.atMs - b.atMs);
 }
 
-/** The requests of clients that know of siblings: who asks, who has seen what. */
+/** Under policy `siblings`, assigns requests to clients, which keep causal contexts. */
 function withClients(ops: PlanOp[], siblings: boolean, strict: boolean, dial: Prng): PlanOp[] {
   if (!siblings) return ops;
   const clients = dial.pick([1, 2, 3, 8]);
@@ -332,12 +335,12 @@ function drawKind(weights: readonly [OpKind, number][], draw: number): OpKind {
   return weights[0]![0];
 }
 
-/** The policy of every key of a plan. */
+/** Returns the policy of all keys in a plan. */
 export function policyOfPlan({ r, w, strict, siblings }: Plan): Policy {
   return siblings === undefined ? { r, w, strict } : { r, w, strict, conflicts: 'siblings' };
 }
 
-/** Whether each key is to be linearizable. */
+/** Returns true if the plan's keys must be linearizable. */
 export function isJudgedAsRegisters({ strict, r, w, n, siblings }: Plan): boolean {
   return strict && r + w > n && siblings === undefined;
 }
@@ -357,7 +360,7 @@ function drawMix(prng: Prng, strict: boolean): Partial<Record<OpKind, number>> {
   return mix;
 }
 
-/** The plan as text that `readPlan` reads back. */
+/** Serializes a plan for `readPlan`. */
 export function writePlan(plan: Plan): string {
   const { ops, faults, ...rest } = plan;
   const lines = (items: readonly unknown[]) => items.map((item) => `    ${JSON.stringify(item)}`).join(',\n');

@@ -1,10 +1,10 @@
 /**
- * Recovery: the second phase of a run. Faults have ended; from now on the cluster must get well by itself,
- * within a bound of virtual time, and stay so.
+ * Recovery, the second phase of a run. Faults have ended, and the cluster must recover by itself within a
+ * limit of virtual time.
  *
- * During the faults only safety is asked for; a cluster that is safe and never works again would pass that. So here
- * progress is asked for: every node is up and sees all others, requests are answered, no hints are left to hand over,
- * and the replicas of every partition are equal although no client reads anything.
+ * The fault phase checks only safety, which a cluster that never works again would also pass. This phase
+ * checks liveness: every node is up and sees all others, requests are answered, no hints remain, and all
+ * replicas converge without client reads.
  */
 
 import type { Table } from '../src/ring/table.ts';
@@ -25,21 +25,24 @@ import type { Micros, Schedule } from './schedule.ts';
 import type { Workload } from './workload.ts';
 
 /**
- * After healing everything is well again within so long, milliseconds of virtual time. Most runs need two or
- * three seconds; an answer of anti-entropy that was lost under way is waited for up to ten.
+ * Time limit for recovery, in virtual milliseconds. Most runs need two or three seconds, but a lost
+ * anti-entropy reply times out only after up to ten.
  */
 const RECOVERY_MAX_MS = 20_000;
 
-/** A half-open pipe is no cut that heals: it must be noticed, and until then all may look well. */
+/**
+ * How long the cluster must stay healthy after a half-open connection, which may look healthy until it is
+ * detected.
+ */
 const stableForMs = 2500;
 
-/** A write may be on its way to some replicas for so long, milliseconds. */
+/** How long a write may still be in flight to some replicas, in milliseconds. */
 const underwayMs = 1100;
-/** A write that has waited so long for its disk was begun while that was slow, milliseconds. */
+/** A write that has waited this long (milliseconds) started while its disk was slow. */
 const slowWriteMs = 200;
-/** Between two looks, milliseconds. */
+/** Poll interval, in milliseconds. */
 const lookEveryMs = 20;
-/** Nodes are asked for their status every so many looks. */
+/** The nodes' status is checked once in this many polls. */
 const lieEveryLooks = 8;
 
 export class Recovery {
@@ -66,19 +69,20 @@ export class Recovery {
     this.#churn = churn;
   }
 
-  /** Waits until the cluster is well. @returns what is not when the time is over, as sentences. */
+  /** Waits until the cluster has recovered. Returns the problems that remain at the time limit. */
   await(lastWriteAt: Micros): string[] {
     const deadline = this.#schedule.now + RECOVERY_MAX_MS * 1000;
     const stableMs = this.#plan.faults.some(({ kind }) => kind === 'half-open') ? stableForMs : 0;
     let wellSince = this.#schedule.now;
     for (let look = 0; ; look++) {
       if (look % lieEveryLooks === 0 && this.lies(lastWriteAt).length > 0) {
-        // A node may just have finished what somebody left half-way: that is on its way to the others for a moment.
+        // A node may have just completed an interrupted write, which needs a moment to reach the other
+        // replicas.
         this.#schedule.runUntil(this.#schedule.now + underwayMs * 1000);
         const lies = this.lies(lastWriteAt);
         if (lies.length > 0) return lies;
       }
-      // A process that was told to stop may have ended only now.
+      // A process that was shutting down may have exited only now.
       for (const machine of this.#cluster.present) if (!machine.up) this.#cluster.start(machine.index);
       const ills = this.#ills();
       if (ills.length > 0) wellSince = this.#schedule.now;
@@ -89,26 +93,25 @@ export class Recovery {
     }
   }
 
-  /** Whether what the nodes say of themselves contradicts the disks: all settled, and replicas differ. */
+  /** Returns the cases where the nodes report `settled` although hints remain or replicas differ. */
   lies(lastWriteAt: Micros): string[] {
     const lies: string[] = [];
-    // Requests sent before the faults ended may write for a while yet.
+    // Requests sent before the faults ended may still be writing.
     const { pending, answeredAt } = this.#workload;
     const quietMs = (this.#schedule.now - Math.max(lastWriteAt, answeredAt)) / 1000;
-    // A write that was just made may be on its way to some replicas.
+    // A recent write may still be in flight to some replicas.
     let settled = pending === 0 && quietMs > 1000;
     for (const machine of this.#cluster.present) {
       const hints = inspectHints(machine);
-      // A status is dear: what this one says matters no more.
+      // `status` is expensive, so skip it if it cannot affect the result.
       if (!settled && hints === 0) continue;
       const status = machine.ready ? machine.node?.status() : undefined;
       const roundAgeMs = status?.repair?.roundAgeMs ?? Number.POSITIVE_INFINITY;
       settled &&= status?.settled === true && roundAgeMs < quietMs;
-      if (status?.settled && hints > 0)
-        lies.push(`${machine.id} says it is settled and holds ${hints} hints`);
+      if (status?.settled && hints > 0) lies.push(`${machine.id} reports settled but holds ${hints} hints`);
     }
     if (!settled) return lies;
-    return [...lies, ...this.#differences().map((words) => `every node says it is settled, and ${words}`)];
+    return [...lies, ...this.#differences().map((words) => `every node reports settled, but ${words}`)];
   }
 
   #differences(): string[] {
@@ -117,12 +120,12 @@ export class Recovery {
     return inspectKeys(this.#cluster, this.#cluster.topology?.read ?? this.#table, this.#plan.keys).flatMap(
       (state) => {
         const difference = differenceOf(state, floor, wall, true);
-        return difference === undefined ? [] : [`the replicas differ of ${difference}`];
+        return difference === undefined ? [] : [`the replicas differ for ${difference}`];
       },
     );
   }
 
-  /** What is not well, the cheapest questions first: the next one is asked when all before it is well. */
+  /** Returns the problems of the first check that fails. The cheapest checks run first. */
   #ills(): string[] {
     const questions = [
       () => this.#unready(),
@@ -142,7 +145,7 @@ export class Recovery {
     const { pending } = this.#workload;
     const ills = pending > 0 ? [`${pending} requests are not answered`] : [];
     for (const machine of this.#cluster.present) {
-      // Its request may have been given up, and replicas are equal only until it is done.
+      // The write's request may have timed out, and the replicas will differ once it completes.
       const waitedMs = (this.#schedule.now - (machine.writingSince ?? Number.POSITIVE_INFINITY)) / 1000;
       if (waitedMs > slowWriteMs) ills.push(`${machine.id} waits for its disk`);
       if (!machine.node || !machine.ready) ills.push(`${machine.id} is not ready`);
@@ -155,10 +158,10 @@ export class Recovery {
     return ills;
   }
 
-  /** Changes of the members, and hints. */
+  /** Reports unfinished topology changes and pending hints. */
   #unfinished(): string[] {
     const ills = unsettledTopology(this.#cluster);
-    if (this.#churn.pending > 0) ills.push(`${this.#churn.pending} changes of the members are asked for yet`);
+    if (this.#churn.pending > 0) ills.push(`${this.#churn.pending} topology changes are still pending`);
     for (const machine of this.#cluster.present) {
       const hints = inspectHints(machine);
       if (hints > 0) ills.push(`${machine.id} still holds ${hints} hints`);
@@ -166,7 +169,7 @@ export class Recovery {
     return ills;
   }
 
-  /** Strict writes that nobody finished yet. */
+  /** Reports consensus records that are not applied yet. */
   #open(): string[] {
     const records = this.#cluster.present.map((machine) => ({
       id: machine.id,
@@ -174,18 +177,21 @@ export class Recovery {
     }));
     return records
       .filter(({ count }) => count > 0)
-      .map(({ id, count }) => `${id} keeps ${count} open records`);
+      .map(({ id, count }) => `${id} holds ${count} unapplied consensus records`);
   }
 
-  /** Nodes that do not know yet whether their disks lost something, or have not got it back; and nodes that refuse writes for their clocks. */
+  /**
+   * Reports nodes that have not ruled out data loss or are still rebuilding, and nodes that reject writes
+   * because of their clocks.
+   */
   #unsure(): string[] {
     for (const { id, node } of this.#cluster.present) {
       const { past, reasons = [] } = node?.status() ?? {};
       const refusal = reasons.find(({ code }) => code === 'clock-doubted' || code === 'clock-set-back');
       if (refusal !== undefined) return [refusal.what];
-      // A loss that nobody told of yet begins later.
-      if ((past?.unheard ?? 0) > 0) return [`${id} has not heard everybody's memory of it`];
-      if (past?.whole === false) return [`${id} is not whole`];
+      // A peer that has not reported yet may still reveal a loss.
+      if ((past?.unheard ?? 0) > 0) return [`${id} has not completed its data-loss check with every peer`];
+      if (past?.whole === false) return [`${id} is still rebuilding`];
     }
     return [];
   }

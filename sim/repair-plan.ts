@@ -14,9 +14,12 @@ import type { Plan } from './plan-types.ts';
 
 /** Virtual time passes at no cost while no process runs. */
 const outageMs = 15 * 60_000;
-/** The replica then runs alone for so long, milliseconds: the walk over its rows pauses for 30 s between rounds. */
+/**
+ * How long the replica then runs alone, in milliseconds. The background scan of its rows pauses for 30 s
+ * between passes.
+ */
 const aloneMs = 32_000;
-/** The replica has so long to begin its repair, milliseconds. */
+/** Time allowed for the replica's repair to start, in milliseconds. */
 const repairMs = 1500;
 
 /** Returns true if writes can succeed while one replica is isolated, and the members stay the same. */

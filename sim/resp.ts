@@ -60,14 +60,16 @@ const facts: ServerFacts = {
   poll: () => unreachable(notSimulated),
 };
 
-/** `NodeOptions.updates` of simulated nodes: the update functions and programs of the product. */
+/** `NodeOptions.updates` of simulated nodes: the product's update and transaction functions. */
 export const OPERATIONS: ReturnType<typeof operationsOf> = operationsOf(scripts);
 
 /** One dispatcher for each process, created for its first client. */
 const dispatchers: WeakMap<NodeApi, Dispatcher> = new WeakMap();
 
 export interface ConnectionOptions {
-  /** The deadline of its requests, milliseconds; the node's `requestTimeoutMs` if left out. No command can set it. */
+  /**
+   * The request deadline in milliseconds, by default the node's `requestTimeoutMs`. No command can set it.
+   */
   readonly timeoutMs?: number | undefined;
   /** Receives published messages, encoded. */
   readonly push?: (message: Uint8Array) => void;

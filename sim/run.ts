@@ -1,10 +1,12 @@
 /**
- * A run: a plan is carried out from the first start to the verdict.
+ * Executes a plan and checks the result.
  *
- * In seven acts: the nodes start; clients and faults do their worst (chaos: whatever happens, the nodes
- * must be safe); everything is healed, and the nodes must recover by themselves within a bound
- * (`recovery.ts`), and serve; every key is read at R from every node, then at R=N, and all are listed; every
- * process is killed once more and every key read again; the oracles judge.
+ * 1. The nodes start.
+ * 2. Clients send requests while faults occur. Only safety is required.
+ * 3. All faults are healed, and the cluster must recover within a time limit (`recovery.ts`).
+ * 4. Every key is read at R from every node, then at R=N, and all keys are listed.
+ * 5. All processes are killed, and every key is read again.
+ * 6. The oracles check the history and the disks.
  */
 
 import type { CodedError } from '../src/base/errors.ts';
@@ -17,7 +19,7 @@ import { place } from '../src/ring/placement.ts';
 import { SLOT_COUNT } from '../src/ring/slots.ts';
 import type { Table } from '../src/ring/table.ts';
 import { Churn, zonesOf } from './churn.ts';
-import { Cluster, type NodeFactory } from './cluster.ts';
+import { Cluster, type ClusterConfig, type NodeFactory } from './cluster.ts';
 import { collectionKey, collectionRead } from './collection-plan.ts';
 import { Coverage, type KeyCounts } from './coverage.ts';
 import { hasWildClocks, type PlanFault } from './faults.ts';
@@ -42,51 +44,51 @@ import { subscribe } from './subscriber.ts';
 import { Trace, type TraceSink } from './trace.ts';
 import { Workload } from './workload.ts';
 
-/** The real node. */
+/** Creates a real node. */
 export const NODE_FACTORY: NodeFactory = (options, ports) => new Node(options, ports);
 
-/** Somebody who lives with a run beside its clients, and judges for themselves: `caches.ts`. */
+/** An additional workload with its own checker, such as `caches.ts`. */
 export interface Guest {
-  /** The nodes have started. */
+  /** Called after the nodes were started. */
   begin(cluster: Cluster, schedule: Schedule): void;
-  /** All is healed, and every replica holds the same. @returns what is wrong, as sentences */
+  /** Called once all faults are healed and the replicas are equal. Returns the violations as messages. */
   judge(): readonly string[];
 }
 
 export interface RunOptions {
-  /** Takes the readable log. */
+  /** Receives the human-readable log. */
   readonly sink?: TraceSink;
   readonly guest?: Guest;
-  /** Makes the nodes; present ones if left out. */
+  /** Creates the nodes; `NODE_FACTORY` by default. */
   readonly nodes?: NodeFactory;
 }
 
 export interface RunResult {
   readonly plan: Plan;
   readonly findings: readonly Finding[];
-  /** The keys that each oracle judged and skipped. */
+  /** The keys that each oracle checked and skipped. */
   readonly coverage: KeyCounts;
   readonly hash: string;
   /** Full-stack events: delivered frames, storage completions, requests, ticks. */
   readonly events: number;
   readonly ops: number;
   readonly opsOk: number;
-  /** Virtual time the run took, milliseconds. */
+  /** Duration of the run in virtual milliseconds. */
   readonly virtualMs: number;
 }
 
-/** Clients and faults begin when the nodes have found each other. */
+/** Start time of clients and faults, by which the nodes have connected. */
 const START_MS = 300;
 
-/** Reads after healing may take this long: they must succeed. */
+/** Timeout of requests after healing, which must succeed. */
 const FINAL_TIMEOUT_MS = 3000;
 
-/** Between two looks at what has a limit. */
+/** Interval between checks of resource limits. */
 const boundsEveryUs = 100_000;
 
 const tables = new Map<string, Table>();
 
-/** Members `a`, `b`, … of a simulated cluster. */
+/** Returns the members `a`, `b`, … of a simulated cluster. */
 export function simMembers(count: number, zones = 1): Member[] {
   return Array.from({ length: count }, (_, i) => ({
     id: String.fromCharCode(0x61 + i),
@@ -99,7 +101,7 @@ export function simMembers(count: number, zones = 1): Member[] {
   }));
 }
 
-/** The table of so many equal members; made once, because runs are many. */
+/** Returns the partition table for equally weighted members, cached across runs. */
 export function simTable(nodes: number, n: number, zones = 1): Table {
   const name = `${nodes}/${n}/${zones}`;
   let table = tables.get(name);
@@ -110,7 +112,7 @@ export function simTable(nodes: number, n: number, zones = 1): Table {
   return table;
 }
 
-/** Options of a node under a plan. */
+/** Returns a node's options for a plan. */
 export function simOptions(plan: Plan, index: number): NodeOptions {
   const zones = zonesOf(plan);
   const members = simMembers(plan.nodes + (plan.churn?.spares ?? 0), zones);
@@ -118,7 +120,7 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
   return {
     id: members[index]!.id,
     clusterName: 'simulation',
-    // A machine that waits is founder of nothing: it is told a topology when it is taken in.
+    // Only bootstrap nodes are listed. A spare receives the topology when it joins.
     members: members.slice(0, plan.nodes),
     table: simTable(plan.nodes, plan.n, zones),
     policies: new PolicyTable(policyOfPlan(plan), [], plan.n),
@@ -131,7 +133,7 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
       parts: plan.parts,
       vectorEntriesKept: 2,
       ...upkeep,
-      // Two clocks each 200 ms off, each drifting a little, may be 450 ms apart.
+      // Two clocks with 200 ms of skew and some drift may be 450 ms apart.
       clockOffsetMaxMs: 1000,
     },
     updates: OPERATIONS,
@@ -140,12 +142,15 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
   };
 }
 
-/** Carries out a plan and judges it. */
+/** Executes a plan and runs the oracles. */
 export function runPlan(plan: Plan, options: RunOptions = {}): RunResult {
   return new Run(plan, options).carryOut();
 }
 
-/** Until when a fault keeps the chaos going. A long freeze or outage is long on purpose; other states end with the healing. */
+/**
+ * Returns the time until which a fault extends the fault phase. Freezes and outages run their full length;
+ * healing may cut other faults short.
+ */
 function awaitedUntilMs({ kind, atMs, forMs }: PlanFault): number {
   if (kind === 'outage') return atMs + forMs + 500;
   return atMs + (kind === 'freeze' ? forMs : Math.min(forMs, 300));
@@ -161,7 +166,7 @@ class Run {
   readonly #nemesis: Nemesis;
   readonly #recovery: Recovery;
   readonly #churn: Churn;
-  /** Keys in use, and those of collections. */
+  /** The number of register keys in use, and the keys of collections. */
   #keys: number;
   readonly #collections: ReadonlySet<number>;
   readonly #overgrown: string[] = [];
@@ -173,7 +178,7 @@ class Run {
     this.#keys = plan.keys;
     this.#collections = new Set(plan.ops.flatMap(({ kind, key }) => (kind === 'collection' ? [key] : [])));
     this.#trace = new Trace(options.sink);
-    const config = {
+    const config: ClusterConfig = {
       seed: plan.seed,
       ids: simMembers(plan.nodes + (plan.churn?.spares ?? 0)).map((member) => member.id),
       founders: plan.nodes,
@@ -232,8 +237,9 @@ class Run {
     const leftovers = this.#recovery.await(chaosEndedAt);
     this.#advance(plan.upkeep.lingerMs);
     this.#meetDamage();
-    // A round of anti-entropy fills a pipe of eight frames by itself, and where reads need every node one that breaks
-    // fails them. The cluster had to get well with such pipes; what is asked of it from now on must succeed.
+    // One anti-entropy session can fill a connection of eight frames, and a broken connection fails reads
+    // that need every node. Recovery had to work under that limit, but from here on all requests must
+    // succeed.
     this.#cluster.network.isRoomy = true;
     this.#rest();
     const recovered = this.#states();
@@ -293,7 +299,10 @@ class Run {
     };
   }
 
-  /** A voter that lost its disk has two pages turned to be one again, at any time: the last one may be on its way. */
+  /**
+   * Waits until all nodes have the same epoch. A voter that lost its disk is reinstated over two epochs, and
+   * the last may still be propagating.
+   */
   #agree(): void {
     const deadline = this.#schedule.now + FINAL_TIMEOUT_MS * 1000;
     const epochs = (): number =>
@@ -301,7 +310,7 @@ class Run {
     while (epochs() > 1 && this.#schedule.now < deadline) this.#advance(20);
   }
 
-  /** Looks now and then, during chaos and after it, whether anything has grown beyond its limit. */
+  /** Periodically checks resource limits, throughout the run. */
   #watchBounds(): void {
     for (const machine of this.#cluster.present) {
       for (const text of overLimits(machine, this.#plan)) {
@@ -315,30 +324,33 @@ class Run {
     this.#schedule.runUntil(this.#schedule.now + ms * 1000);
   }
 
-  /** Waits until nothing is in flight any more: repairs, and writes that wait for the last replica. */
+  /** Waits until nothing is in flight, including read repairs and writes that wait for their last replica. */
   #rest(): void {
     this.#advance(300);
     this.#awaitIdle();
   }
 
-  /** Nodes begin requests of their own at any time: only one that outlasts every deadline is left over. */
+  /**
+   * Waits until no request is in flight. Nodes start background requests at any time, so only one that
+   * outlasts every deadline counts as leaked.
+   */
   #awaitIdle(): void {
     const deadline = this.#schedule.now + FINAL_TIMEOUT_MS * 1000;
     while (this.#schedule.now < deadline && this.#leftovers().length > 0) this.#advance(50);
   }
 
   /**
-   * A row that rotted is found when it is met, and no read at R=N can be answered while it is damaged: so in
-   * plans with rot every row is met, and mended, before reads must succeed.
+   * In plans with disk corruption, reads every row so that damage is detected and repaired before reads must
+   * succeed. A read at R=N fails while a replica's row is damaged.
    */
   #meetDamage(): void {
     if (!this.#plan.faults.some(({ kind }) => kind === 'rot' || kind === 'decay')) return;
     this.#readAll('meet');
-    // Parts of collections are read where their key is coordinated; elsewhere the regular walk meets them.
+    // Only a key's coordinator reads its parts. On other replicas, the background scan must find the damage.
     this.#advance(this.#plan.parts === undefined ? 6000 : 36_000);
   }
 
-  /** Requests succeed again at every node, writes too: on a key of its own. */
+  /** Checks that writes and reads succeed at every node, using a separate key. */
   #probe(): void {
     this.#keys++;
     const probes = this.#cluster.present.flatMap(({ index }) =>
@@ -349,7 +361,7 @@ class Run {
         return record;
       }),
     );
-    if (probes.includes(undefined)) this.#cluster.faults.push('after healing no node takes requests');
+    if (probes.includes(undefined)) this.#cluster.faults.push('after healing no node accepts requests');
   }
 
   /** After wrong clocks, writes every register once more and reads it at R=N. */
@@ -358,7 +370,7 @@ class Run {
     if (!hasWildClocks(plan) || plan.siblings !== undefined) return;
     const options = { timeoutMs: FINAL_TIMEOUT_MS, phase: 'rewrite' } as const;
     const policy = { ...policyOfPlan(plan), r: plan.n };
-    // Beyond the skew by which an available policy may order two writes wrongly.
+    // Wait out the skew within which an eventually consistent policy may misorder two writes.
     this.#advance(CLOCK_DOUBT_MS);
     for (let key = 0; key < plan.keys; key++) {
       this.#workload.invoke({ atMs: 0, node: this.#readerOf(key), kind: 'write', key }, options);
@@ -377,7 +389,7 @@ class Run {
   /** Reads every key: at the plan's R from every node, or at R=N from one. */
   #readAll(phase: Phase): void {
     const plan = this.#plan;
-    // One by one where limits are small, so that none is refused.
+    // With small limits, send one request at a time so that none is rejected.
     const oneByOne = plan.requestsMax < 100 || plan.network.queueFramesMax < 100;
     const policy = { ...policyOfPlan(plan), r: plan.n };
     const options = { timeoutMs: FINAL_TIMEOUT_MS, phase, ...(phase === 'quorum' ? {} : { policy }) };
@@ -393,7 +405,7 @@ class Run {
     this.#waitForRequests();
   }
 
-  /** One read of each key. Counters, tokens and sessions are read only where the read repairs them. */
+  /** Returns one read per key. Counters, tokens and sessions are read only in the phases that repair. */
   #finalReads(phase: Phase): PlanOp[] {
     const kind = this.#plan.siblings === undefined ? ('read' as const) : ('versions' as const);
     const others = phase === 'repair' || phase === 'meet' ? this.#plan.ops : [];
@@ -410,7 +422,7 @@ class Run {
     ];
   }
 
-  /** Groups of streams are given what they were not given yet. */
+  /** Reads the remaining entries of the stream's consumer group. */
   #drain(): void {
     const key = collectionKey('stream');
     if (!this.#collections.has(key)) return;
@@ -456,7 +468,7 @@ class Run {
     );
     const deadline = this.#schedule.now + FINAL_TIMEOUT_MS * 1000;
     while ((!complete || counted === undefined) && this.#schedule.now < deadline) this.#advance(5);
-    if (!complete) this.#cluster.faults.push('after healing a scan did not come to its end');
+    if (!complete) this.#cluster.faults.push('after healing a scan did not finish');
     return { scanned: complete ? seen : undefined, counted };
   }
 
@@ -476,7 +488,8 @@ class Run {
     for (const machine of this.#cluster.present) {
       const figures = machine.node?.figures();
       const inFlight = figures === undefined ? 0 : figures.requestsInFlight + figures.writesUnsettled;
-      if (inFlight > 0) left.push(`${machine.id} still has ${inFlight} requests in flight at rest`);
+      if (inFlight > 0)
+        left.push(`${machine.id} still has ${inFlight} requests in flight in an idle cluster`);
     }
     return left;
   }

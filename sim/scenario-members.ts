@@ -1,9 +1,10 @@
 /**
- * Members that come and go in a scenario: what is asked of the topology, and what is expected of it.
+ * Topology changes in scenarios: the requests, and the expectations about the topology.
  *
- * A machine that was taken in is started with what the others know, a process that learned that it is no member any
- * more is ended, and what is lost for good is switched off before anybody is told that it is. A process that starts
- * knows no more than its disk unless the scenario says that it asks the others (`news`), as real ones do over HTTP.
+ * An admitted machine is started with the latest topology, a process that learns it is no longer a member is
+ * stopped, and a lost machine is powered off before its removal is requested. A starting process knows only
+ * what is on its disk, unless the `news` setting lets it fetch the topology from its peers, as real nodes do
+ * over HTTP.
  */
 
 import type { TopologyRequest } from '../src/node/api/api.ts';
@@ -15,17 +16,20 @@ import { unsettledTopology } from './inspection.ts';
 import { answerOnce, ScenarioError, type StoryRequest, takeAfter } from './scenario-words.ts';
 import type { Schedule } from './schedule.ts';
 
-/** Between two rounds past the machines, microseconds. */
+/** Poll interval, in microseconds. */
 const lookEveryUs = 50_000;
 
-/** Requests to the topology. `remove` is one if what follows is a node, and else one of policy `siblings`. */
+/**
+ * Verbs of topology requests. `remove` is one only if a node follows; otherwise it deletes a key under policy
+ * `siblings`.
+ */
 const MEMBER_VERBS: ReadonlySet<string> = new Set(['join', 'leave', 'remove', 'replace', 'weight', 'cancel']);
 
 export class ScenarioMembers {
   readonly #schedule: Schedule;
   readonly #cluster: Cluster;
   readonly #members: readonly TopologyMember[];
-  /** The owners as founded. */
+  /** The partition table at bootstrap. */
   readonly #founded: Table;
 
   constructor(
@@ -43,7 +47,7 @@ export class ScenarioMembers {
     schedule.after(lookEveryUs, () => this.#look());
   }
 
-  /** The owners whom reads ask, by the latest topology that a process knows. */
+  /** The read table of the latest topology of any process. */
   get table(): Table {
     return this.#cluster.topology?.read ?? this.#founded;
   }
@@ -63,7 +67,10 @@ export class ScenarioMembers {
     return MEMBER_VERBS.has(verb!) && (verb !== 'remove' || this.#members.some(({ id }) => id === first));
   }
 
-  /** `join d at a`, `leave c at a`, `remove c b at a`, `replace c by d at a`, `weight b 2 at a`, `cancel at a`. */
+  /**
+   * Sends a request such as `join d at a`, `leave c at a`, `remove c b at a`, `replace c by d at a`,
+   * `weight b 2 at a` or `cancel at a`.
+   */
   ask(words: readonly string[], machine: Machine): StoryRequest {
     const request: StoryRequest = { answer: undefined };
     const what = this.#requestOf(words.slice(0, words.indexOf('at')));
@@ -93,26 +100,29 @@ export class ScenarioMembers {
     }
   }
 
-  /** Whoever asks for it vouches that the machine is off. */
+  /** Powers a machine off, as an operator must before removing it, and returns its id. */
   #lost(id: string | undefined): string {
     const member = this.#member(id);
     this.lose(member.id);
     return member.id;
   }
 
-  /** A machine is lost for good, its disk with it. */
+  /** Destroys a machine and its disk permanently. */
   lose(id: string | undefined): void {
     const index = this.#members.indexOf(this.#member(id));
     if (this.#cluster.machines[index]!.state === 'present') this.#cluster.bury(index, true);
   }
 
-  /** A process that runs asks the others over HTTP what became of the cluster. */
+  /** Gives a running process the latest topology, as if it had fetched it over HTTP. */
   tell(machine: Machine): void {
     const { topology } = this.#cluster;
     if (topology !== undefined) this.#cluster.input(machine, (node) => node.learnTopology(topology));
   }
 
-  /** What speaks against `steady`, `epoch 4`, `phase copy`, `members a+b`, `a owns k`; null if it is none of these. */
+  /**
+   * Checks an expectation such as `steady`, `epoch 4`, `phase copy`, `members a+b` or `a owns k`. Returns the
+   * reason why it fails, undefined if it holds, or null if it is not about the topology.
+   */
   contradiction([first, second, third]: readonly string[]): string | undefined | null {
     const { topology } = this.#cluster;
     if (first === 'steady') {
@@ -121,7 +131,7 @@ export class ScenarioMembers {
     }
     if (first === 'epoch') {
       const late = this.#cluster.present.find(({ node }) => node && node.topology.epoch !== Number(second));
-      return late === undefined ? undefined : `${late.id} knows epoch ${late.node!.topology.epoch}`;
+      return late === undefined ? undefined : `${late.id} is at epoch ${late.node!.topology.epoch}`;
     }
     if (first === 'phase') return topology?.phase === second ? undefined : `the phase is ${topology?.phase}`;
     if (first === 'members') {
@@ -135,7 +145,7 @@ export class ScenarioMembers {
     if (second !== 'owns' && second !== 'disowns') return null;
     const owners = this.table.preferenceList(slotOf(third ?? ''));
     const isOwner = owners.includes(this.#member(first).id);
-    return isOwner === (second === 'owns') ? undefined : `the owners of ${third} are ${owners.join(', ')}`;
+    return isOwner === (second === 'owns') ? undefined : `the replicas of ${third} are ${owners.join(', ')}`;
   }
 
   #member(id: string | undefined): TopologyMember {

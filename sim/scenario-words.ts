@@ -1,31 +1,31 @@
-/** Words of the scenario language that several of its parts use, and what went wrong with a story. */
+/** Shared parts of the scenario language: its error class, parsing helpers and link actions. */
 
 import type { CodedError } from '../src/base/errors.ts';
 import type { SimNetwork } from './network.ts';
 
-/** A story that went otherwise than told, or is not written in the language. */
+/** A failed expectation or a syntax error in a scenario. */
 export class ScenarioError extends Error {
   override readonly name = 'ScenarioError';
 }
 
-/** A request that was sent, and what it was answered; undefined until then. */
+/** A request that was sent. `answer` is undefined until it completes. */
 export interface StoryRequest {
   answer: string | undefined;
 }
 
-/** Notes the answer of a request: `answer` where it succeeded, else what the error says of its outcome. */
+/** Records the result of a request: `answer` on success, otherwise the error's outcome. */
 export function answerOnce(request: StoryRequest, error: CodedError | undefined, answer: string): void {
   if (request.answer !== undefined) throw new ScenarioError('a request was answered twice');
   request.answer = error === undefined ? answer : error.outcome === 'none' ? 'error' : error.outcome;
 }
 
-/** The word after `name`, and both are taken out. */
+/** Removes `name` and the token after it, and returns that token. */
 export function takeAfter(words: string[], name: string): string | undefined {
   const at = words.indexOf(name);
   return at < 0 ? undefined : words.splice(at, 2)[1];
 }
 
-/** What speaks against so many of something; undefined if nothing does. */
+/** Returns a message if the counts do not sum to `expected`. */
 export function wrongCount(
   what: string,
   counts: readonly number[],
@@ -35,16 +35,19 @@ export function wrongCount(
   return String(count) === expected ? undefined : `there are ${count} ${what}`;
 }
 
-/** `200ms` or `2s`, in milliseconds. @throws ScenarioError */
+/**
+ * Parses `200ms` or `2s` into milliseconds.
+ * @throws ScenarioError
+ */
 export function durationMs(text: string | undefined): number {
   const match = /^(\d+(?:\.\d+)?)(ms|s)$/.exec(text ?? '');
-  if (match === null) throw new ScenarioError(`a duration is like 200ms or 2s, not ${text}`);
+  if (match === null) throw new ScenarioError(`expected a duration such as 200ms or 2s, not ${text}`);
   return Number(match[1]) * (match[2] === 's' ? 1000 : 1);
 }
 
 type LinkAct = (network: SimNetwork, from: number, to: number, amount: number) => void;
 
-/** What can be done to one direction of a link. */
+/** The actions on one direction of a link. */
 export const LINK_ACTS: ReadonlyMap<string, LinkAct> = new Map<string, LinkAct>([
   ['cut', (network, from, to) => network.cut(from, to)],
   ['mend', (network, from, to) => network.mend(from, to)],

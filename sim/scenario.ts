@@ -1,42 +1,45 @@
 /**
- * Scenarios: small stories about a cluster, as text a person can read (after etcd-io/raft's
- * interaction tests). They run on the simulated cluster, so a story always goes the same way.
+ * Scenarios are short, readable scripts of requests, faults and expectations, modelled on the interaction
+ * tests of etcd-io/raft. They run on the simulated cluster, so they are deterministic.
  *
  * ```
- * nodes 3                         # the cluster, before anything happens: nodes, n, r, w, strict,
+ * nodes 3                         # settings come first: nodes, n, r, w, strict,
  * w 2                             # durability always, timeout 500, clock b -200, hints off,
- *                                 # repair 500ms (never, if left out), horizon 300ms (likewise);
- *                                 # tolerance 10s (how far clocks may differ; 500ms, if left out);
- *                                 # spares 2 (machines that may join), zones 3 (node by node),
- *                                 # news (a process that starts asks the others about the members)
- * write k v1 at a -> ok           # a request, and what it must answer: ok, fail, unknown, error
- * put k v1 at a                   # the same under policy siblings: get k at b -> v1+v2, remove k at c;
- *                                 # get … keep c1 keeps the context, put … with c1 and remove … with c1 use it
- * begin write k v2 at a as second # a request that is not waited for …
- * await second -> unknown         # … until here
- * join d at a -> ok               # begun; leave c at a, remove b c at a (lost for good: they are switched off),
- *                                 # replace c by d at a, weight b 2 at a, cancel at a
- * lose c                          # switched off for good; tell c: it asks the others about the members
- * cut a b                         # cut a > b, mend a b, isolate c, heal
- * drop a > b 30                   # percent of frames; double, reorder; delay a b 200 (milliseconds);
- *                                 # 0 ends it. break a > b, half-open a > b, corrupt a > b 3 (frames)
+ *                                 # repair 500ms, horizon 300ms (both hourly by default),
+ *                                 # tolerance 10s (maximum clock offset; default 500ms),
+ *                                 # spares 2 (machines that may join), zones 3 (round-robin),
+ *                                 # news (a starting process fetches the topology from peers)
+ * write k v1 at a -> ok           # a request and its expected result: ok, fail, unknown, error
+ * read k at b r=1 -> v1           # the value, nothing or error
+ * put k v1 at a                   # with policy siblings; also get k at b -> v1+v2, remove k at c
+ *                                 # get … keep c1 saves the context; put or remove … with c1 uses it
+ * begin write k v2 at a as second # starts a request without waiting
+ * await second -> unknown         # waits for it
+ * join d at a -> ok               # starts a topology change; also leave c at a, weight b 2 at a,
+ *                                 # cancel at a, remove b c at a, replace c by d at a
+ *                                 # (remove and replace first power off the lost nodes)
+ * lose c                          # powers c off permanently
+ * tell c                          # c fetches the topology from its peers
+ * cut a b                         # a network partition; cut a > b, mend a b, isolate c, heal
+ * drop a > b 30                   # percentage of frames (0 ends it); also double, reorder,
+ *                                 # delay a b 200 (milliseconds), corrupt a > b 3 (frames),
+ *                                 # break a > b, half-open a > b
  * crash c                         # power c, torn c, wipe c, stop c, freeze c; start c, thaw c
- * copy c                          # a copy of its disk; restore c puts it back
- * rot c k 77                      # flips bit 77 of the row of k on its disk; rot d k 77 for c: of its hint
- * busy c 5ms                      # each input takes c so long; busy c 0ms ends it
- * read k at b r=1 -> v1           # nothing, error, or the value
+ * copy c                          # snapshots the disk of c; restore c restores it
+ * rot c k 77                      # flips bit 77 of the row of k; rot d k 77 for c: of d's hint for c
+ * busy c 5ms                      # CPU time per input; busy c 0ms ends it
  * disk c full                     # full, ok, slow 50, error
- * advance 2s                      # time passes: ms or s
- * expect c holds k v1             # what is on the disk: a value, v1+v2, nothing, tombstone, damaged
- * expect c forgot k               # nothing is on its disk: no tombstone either
- * expect a hedges 1               # a figure of the node is at least so much
- * expect replicas equal           # the replicas of every key hold the same (also: roots equal)
- * expect hints 0                  # hints on all disks together; expect a hints 2 for one
- * expect a sees b                 # a takes b for alive; expect a misses b
- * expect steady                   # all run and know the latest epoch, no change is under way, no row is orphaned
- * expect epoch 4                  # all processes know it; expect phase copy, expect members a+b+d
- * expect a owns k                 # by the latest epoch; expect a disowns k, expect c gone
- * within 3s c holds k v1          # the same expectations, and time for them to come true
+ * advance 2s                      # advances virtual time: ms or s
+ * expect c holds k v1             # on disk: a value, v1+v2, nothing, tombstone, damaged
+ * expect c forgot k               # no row on disk, not even a tombstone
+ * expect a hedges 1               # a counter of the node is at least this value
+ * expect replicas equal           # all replicas of every key are equal (also: roots equal)
+ * expect hints 0                  # hints on all disks; expect a hints 2 for one node
+ * expect a sees b                 # a considers b alive; the opposite is expect a misses b
+ * expect steady                   # all members run at the latest epoch; no change or orphaned row
+ * expect epoch 4                  # at all processes; expect phase copy, expect members a+b+d
+ * expect a owns k                 # in the latest epoch; expect a disowns k, expect c gone
+ * within 3s c holds k v1          # waits up to 3 s for an expectation to hold
  * ```
  */
 
@@ -52,7 +55,7 @@ import type { Table } from '../src/ring/table.ts';
 import { rowKeyOf } from '../src/rows/key.ts';
 import { BODY_TOMBSTONE, isRowIntact, isTombstone, KIND_STRING, rowValue } from '../src/rows/row.ts';
 import { isSiblingsRow, versionsOfRow } from '../src/rows/siblings.ts';
-import { Cluster, type Machine, type SimulatedNode } from './cluster.ts';
+import { Cluster, type ClusterConfig, type Machine, type SimulatedNode } from './cluster.ts';
 import { DISK_PROFILE_CALM, type DiskSnapshot } from './disk.ts';
 import { floorOn, inspectHints, inspectHorizon, inspectOffset, isGone } from './inspection.ts';
 import { OPERATIONS } from './resp.ts';
@@ -72,7 +75,10 @@ import { Trace, type TraceSink } from './trace.ts';
 
 export { ScenarioError } from './scenario-words.ts';
 
-/** Runs a story. @throws ScenarioError with the line it failed at. */
+/**
+ * Runs a scenario.
+ * @throws ScenarioError that names the failing line
+ */
 export function runScenario(text: string, sink?: TraceSink): void {
   const story = new Story(sink);
   text.split('\n').forEach((raw, index) => {
@@ -88,10 +94,10 @@ export function runScenario(text: string, sink?: TraceSink): void {
   });
 }
 
-/** Requests under policy `siblings`. */
+/** Verbs of requests under policy `siblings`. */
 const SIBLING_VERBS: ReadonlySet<string> = new Set(['put', 'get', 'remove']);
 
-/** A request is waited for this long, virtual milliseconds. */
+/** How long to wait for a reply, in virtual milliseconds. */
 const patienceMs = 10_000;
 
 class Story {
@@ -146,7 +152,7 @@ class Story {
     this.#checkFaults();
   }
 
-  /** A setting of the cluster; false if the line is none. */
+  /** Applies a cluster setting. Returns false if the line is not a setting. */
   #setUp(line: string): boolean {
     const [name, value, more] = line.split(/\s+/);
     if (name === 'strict' || name === 'news') this.#settings[name] = true;
@@ -172,7 +178,7 @@ class Story {
     const policy = { r: this.#settings.r || majority, w: this.#settings.w || majority, strict };
     const members = simMembers(nodes + spares, zones);
     const table = simTable(nodes, n, zones);
-    const config = {
+    const config: ClusterConfig = {
       seed: 1,
       founders: nodes,
       ids: members.map((member) => member.id),
@@ -212,7 +218,7 @@ class Story {
   /** Sends a request: `write k v at a`, `read k at b r=1`, `flush at c`, … */
   #request(words: readonly string[]): StoryRequest {
     const at = words.indexOf('at');
-    if (at < 0) throw new ScenarioError('a request says "at" which node it is sent');
+    if (at < 0) throw new ScenarioError('a request needs "at NODE"');
     const machine = this.#machine(words[at + 1]);
     if (!machine.up) throw new ScenarioError(`${machine.id} is down`);
     if (this.#members!.isRequest(words)) return this.#members!.ask(words, machine);
@@ -231,7 +237,7 @@ class Story {
     return request;
   }
 
-  /** A request under policy `siblings`. */
+  /** Sends a request under policy `siblings`. */
   #sendSiblings(
     node: SimulatedNode,
     [verb, key = '', value = '']: readonly string[],
@@ -289,11 +295,11 @@ class Story {
     }
   }
 
-  /** `r=1`, `w=3`, `timeout=200` after the node override the policy for this request. */
+  /** Parses the options after the node (`r=1`, `w=3`, `timeout=200`), which apply to this request only. */
   #optionsOf(words: readonly string[], named: string | undefined): RequestOptions {
     const context = named === undefined ? undefined : this.#contexts.get(named);
     if (named !== undefined && context === undefined)
-      throw new ScenarioError(`no context was kept as ${named}`);
+      throw new ScenarioError(`no context was saved as ${named}`);
     const given = new Map(words.map((word) => word.split('=') as [string, string]));
     const fallback = this.#cluster!.machines.find((machine) => machine.node)!.node!.policyOf('');
     const policy = {
@@ -310,11 +316,11 @@ class Story {
   }
 
   #check(request: StoryRequest | undefined, expected: string | undefined): void {
-    if (request === undefined) throw new ScenarioError('no request of that name was begun');
+    if (request === undefined) throw new ScenarioError('no request of that name was started');
     const deadline = this.#schedule.now + patienceMs * 1000;
     while (request.answer === undefined && this.#schedule.now < deadline) this.#advance(1);
     if (request.answer !== expected) {
-      throw new ScenarioError(`expected ${expected}, answered ${request.answer ?? 'nothing at all'}`);
+      throw new ScenarioError(`expected ${expected}, got ${request.answer ?? 'no reply'}`);
     }
   }
 
@@ -359,13 +365,15 @@ class Story {
     act();
   }
 
-  /** `cut a b` both ways, `cut a > b` one way; `slow a > b 50`, `drop a b 30`. */
+  /**
+   * Applies a link action: `cut a b` in both directions, `cut a > b` in one; `slow a > b 50`, `drop a b 30`.
+   */
   #link(verb: string, words: readonly string[]): void {
     const oneWay = words[1] === '>';
     const a = this.#machine(words[0]).index;
     const b = this.#machine(words[oneWay ? 2 : 1]).index;
     const amount = Number(words[oneWay ? 3 : 2] ?? 1);
-    if (Number.isNaN(amount)) throw new ScenarioError(`${words.at(-1)} is no number`);
+    if (Number.isNaN(amount)) throw new ScenarioError(`${words.at(-1)} is not a number`);
     this.#direction(verb, a, b, amount);
     if (!oneWay) this.#direction(verb, b, a, amount);
   }
@@ -407,7 +415,7 @@ class Story {
     if (!disk.rot(at, Number(bit ?? 0))) throw new ScenarioError(`${id} holds no ${key}`);
   }
 
-  /** Tries an expectation every 10 ms, until it holds or the time is over. */
+  /** Checks an expectation every 10 ms until it holds or the time limit passes. */
   #within(ms: number, words: readonly string[]): void {
     const deadline = this.#schedule.now + ms * 1000;
     for (;;) {
@@ -423,7 +431,10 @@ class Story {
     if (wrong !== undefined) throw new ScenarioError(wrong);
   }
 
-  /** What speaks against `c holds k v1`, `a hedges 1`, `replicas equal`; undefined if nothing does. */
+  /**
+   * Checks an expectation such as `c holds k v1`, `a hedges 1` or `replicas equal`. Returns the reason why it
+   * fails, or undefined if it holds.
+   */
   #contradiction(words: readonly string[]): string | undefined {
     const [first, verb, third, fourth] = words;
     if ((first === 'replicas' || first === 'roots') && verb === 'equal') return this.#difference();
@@ -448,18 +459,18 @@ class Story {
     }
     const figures = machine.node?.figures() as unknown as Record<string, unknown> | undefined;
     const figure = figures?.[verb!];
-    if (typeof figure !== 'number') throw new ScenarioError(`there is no figure ${verb}`);
+    if (typeof figure !== 'number') throw new ScenarioError(`there is no counter ${verb}`);
     return figure < Number(third) ? `${verb} of ${machine.id} is ${figure}` : undefined;
   }
 
-  /** A key whose replicas hold different things, and what they hold. */
+  /** Describes the first key whose replicas differ, if any. */
   #difference(): string | undefined {
     for (const key of this.#keys) {
       const held = this.#table.preferenceList(slotOf(key)).map((id) => {
         const machine = this.#machine(id);
         return { id, held: this.#held(machine, key), row: machine.disk.peek(rowKeyOf(key)) };
       });
-      // A row that is gone by a flush is as good as none.
+      // A flushed row counts as missing.
       const same = (a: (typeof held)[number], b: (typeof held)[number]) =>
         a.held === b.held && (a.held === 'nothing' || equalBytes(a.row!, b.row!));
       if (held.every((one) => same(one, held[0]!))) continue;
@@ -473,7 +484,7 @@ class Story {
     const row = disk.peek(rowKeyOf(key));
     if (row === undefined) return 'nothing';
     if (!isRowIntact(rowKeyOf(key), row)) return 'damaged';
-    // What a flush or the horizon declared gone may lie there for a while.
+    // A row that is dead by a flush or the horizon may stay on disk for a while.
     const horizonMs = inspectHorizon(machine, this.#table.partitionOfSlot(slotOf(key)));
     if (isGone(row, floorOn(disk), { horizonMs, offsetMs: inspectOffset(machine) })) return 'nothing';
     if (isTombstone(row)) return 'tombstone';

@@ -1,18 +1,18 @@
 /**
- * The schedule: virtual time, and everything that is yet to happen in it.
+ * The discrete-event scheduler: virtual time and the queue of future events.
  *
- * Time stands still until the next event; then it jumps there and the event's function runs. Events of one instant run
- * in the order they were set, so the order of a run depends on nothing but the run itself: that is half of "one seed,
- * one run" (the other half is that all chance comes from the seed).
+ * Time jumps from one event to the next. Events at the same instant run in the order they were scheduled.
+ * Since all randomness comes from the seed, this makes a run deterministic.
  *
- * A binary heap over parallel arrays: no object an event, because a run has millions.
+ * The queue is a binary heap over parallel arrays, which avoids allocating an object for each of a run's
+ * millions of events.
  */
 
 /** Virtual time, microseconds since the run began; an integer. */
 export type Micros = number;
 
 export class Schedule {
-  /** The instant that is happening. */
+  /** The current virtual time. */
   now: Micros = 0;
   #sequence = 0;
   #size = 0;
@@ -20,12 +20,12 @@ export class Schedule {
   readonly #sequences: number[] = [];
   readonly #runs: (() => void)[] = [];
 
-  /** How many events are yet to happen. */
+  /** Number of pending events. */
   get size(): number {
     return this.#size;
   }
 
-  /** Calls `run` at `time`, or now (after what is already due) if that is past. */
+  /** Schedules `run` at `time`. If that is in the past, it runs after the events that are already due. */
   at(time: Micros, run: () => void): void {
     const due = time > this.now ? Math.floor(time) : this.now;
     const sequence = this.#sequence++;
@@ -44,7 +44,7 @@ export class Schedule {
     this.at(this.now + delay, run);
   }
 
-  /** Runs the next event if it is due by `until`; false if there is none. */
+  /** Runs the next event if it is due by `until`. Returns false if there is none. */
   step(until: Micros): boolean {
     if (this.#size === 0 || this.#times[0]! > until) return false;
     this.now = this.#times[0]!;
@@ -54,9 +54,10 @@ export class Schedule {
     return true;
   }
 
-  /** Runs everything due by `until`, and lets time reach it. */
+  /** Runs all events that are due by `until`, and advances the time to it. */
   runUntil(until: Micros): void {
-    // Of a sum of milliseconds a fraction may be left, and an event at such a time would come before it.
+    // `until` may be fractional. Event times are rounded down, so a fractional `now` would let time go
+    // backwards.
     const last = Math.floor(until);
     while (this.step(last));
     if (last > this.now) this.now = last;

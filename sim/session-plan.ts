@@ -8,11 +8,14 @@ import { inTimeOrder } from './command-plan.ts';
 import type { PlanFault } from './faults.ts';
 import type { Plan, PlanOp } from './plan-types.ts';
 
-/** A blind renewal comes at least so long after its session was opened, milliseconds: more than any two clocks differ. */
+/**
+ * Minimum time between opening a session and a blind renewal, in milliseconds. It exceeds any clock
+ * difference.
+ */
 export const RENEWAL_GAP_MS = 500;
 
 const sessions = 8;
-/** By then both sides of the partition have detected it, milliseconds. */
+/** Time of the renewals in milliseconds, by which both sides have detected the network partition. */
 const renewedAtMs = 1400;
 
 /** Returns true if a read can miss an acknowledged write: such plans get sessions more often. */

@@ -1,9 +1,9 @@
 /**
- * Shrinking: a failing plan is cut down while it still fails the same way.
+ * Shrinking minimizes a failing plan while the same oracle still fails.
  *
- * Delta debugging (Zeller and Hildebrandt 2002) over the changes of the plan's members, its faults, then its requests:
- * halves are left out, then quarters, down to single ones; then what is left is made plainer (clocks right,
- * network even, one zone). What is left is usually short enough to be read as a story.
+ * It applies delta debugging (Zeller and Hildebrandt 2002) to the topology changes, the faults and then the
+ * requests, removing halves, then quarters, down to single items. Finally it simplifies the rest: correct
+ * clocks, uniform latency, one zone. The result is usually short enough to read.
  */
 
 import type { PlanChange } from './churn-plan.ts';
@@ -18,9 +18,10 @@ export interface Shrunk {
 }
 
 /**
- * @param run carries out a plan, by sound nodes or by broken ones
- * @param progress is told now and then how far it is.
- * @param runsMax bounds the work: the smallest plan so far is returned when it is used up.
+ * Returns the smallest failing plan found.
+ * @param run executes a plan on the original code or a mutant
+ * @param runsMax maximum number of runs
+ * @param progress receives progress messages
  */
 export function shrinkPlan(
   plan: Plan,
@@ -64,14 +65,14 @@ function sizeOf(plan: Plan): number {
   return (plan.churn?.changes.length ?? 0) + plan.faults.length + plan.ops.length;
 }
 
-/** A plan in which members come and go otherwise; with no change at all it is one of members that stay. */
+/** Replaces the plan's topology changes. With none left, it also removes `churn` and the spares. */
 function withChanges(plan: Plan, changes: readonly PlanChange[]): Plan {
   if (changes.length > 0) return { ...plan, churn: { ...plan.churn!, changes } };
   const { churn: _, ...rest } = withoutSpares({ ...plan, churn: { ...plan.churn!, changes } });
   return rest;
 }
 
-/** Without the machines that nobody takes in: those after the last that comes. */
+/** Removes the spare machines after the last one that joins. */
 function withoutSpares(plan: Plan): Plan {
   const { churn, nodes } = plan;
   if (churn === undefined) return plan;
@@ -87,7 +88,7 @@ function withoutSpares(plan: Plan): Plan {
   };
 }
 
-/** Leaves out ever smaller runs of items, keeping each omission that `accept` likes. */
+/** Removes ever smaller ranges of items, keeping each removal for which `accept` returns true. */
 function leaveOut<T>(items: readonly T[], accept: (items: readonly T[]) => boolean): void {
   let kept = items;
   for (let size = Math.ceil(kept.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
@@ -99,7 +100,7 @@ function leaveOut<T>(items: readonly T[], accept: (items: readonly T[]) => boole
   }
 }
 
-/** Ways to make a plan plainer. */
+/** Returns functions that each simplify one aspect of a plan. */
 function simplifications(plan: Plan): ((plan: Plan) => Plan)[] {
   const steps: ((plan: Plan) => Plan)[] = [
     (p) => ({ ...p, clocks: p.clocks.map(() => ({ skewMs: 0, driftPpm: 0 })) }),

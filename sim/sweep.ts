@@ -1,7 +1,8 @@
 /**
- * Sweeps: many seeds, counted, with a line of progress; shared among processes if there are cores.
+ * A sweep runs many seeds, counts the results and prints progress, optionally in several processes.
  *
- * Runs share nothing, so every n-th seed goes to the same worker and the outcome is the same for any number of workers.
+ * Runs share no state, so the result is the same for any number of workers. Of n workers, each takes every
+ * n-th seed.
  */
 
 import { spawn } from 'node:child_process';
@@ -9,7 +10,7 @@ import { createInterface } from 'node:readline';
 import { type KeyCounts, SweepCoverage } from './coverage.ts';
 import type { Finding } from './oracles/oracle.ts';
 
-/** What became of a seed. */
+/** The result of one seed. */
 export interface SeedOutcome {
   readonly seed: number;
   readonly hash: string;
@@ -47,7 +48,10 @@ export class SweepTally {
     process.stdout.write(process.stdout.isTTY ? `\r${this.#line()}` : `${this.#line()}\n`);
   }
 
-  /** Prints what the oracles judged and skipped. Each oracle that judged too little counts as a failure. */
+  /**
+   * Prints how many keys the oracles checked and skipped. Each oracle that checked too few counts as a
+   * failure.
+   */
   checkCoverage(): void {
     const shortfalls = this.#coverage.shortfalls().map((text) => `FAILED: ${text}`);
     this.failed += shortfalls.length;
@@ -55,7 +59,7 @@ export class SweepTally {
     process.stdout.write(`${process.stdout.isTTY ? '\n' : ''}${lines.join('\n')}\n`);
   }
 
-  /** Says the last line. Seeds that were not run have failed. */
+  /** Prints the summary. Seeds that were not run count as failures. */
   end(wanted: number): void {
     if (this.done < wanted) {
       process.stdout.write(`FAILED: ${wanted - this.done} seeds were not run: a worker died\n`);
@@ -71,10 +75,10 @@ export class SweepTally {
   }
 }
 
-/** Nodes and disks make much that is soon forgotten: with more room for it, less time goes to collecting it. */
+/** Runs allocate many short-lived objects, so a larger young generation reduces garbage collection time. */
 const workerFlags = ['--max-semi-space-size=32'];
 
-/** Shares seeds among processes started with `argv`, which print a `SeedOutcome` a line. */
+/** Splits the seeds among processes started with `argv`, each of which prints one `SeedOutcome` per line. */
 export async function sweepInWorkers(
   argv: readonly string[],
   from: number,

@@ -1,9 +1,9 @@
 /**
- * Hunts: planted bugs (`bugs/`) that the oracles must find. A suite that lets a known bug pass proves nothing about
- * unknown ones.
+ * Targeted searches for the mutants (`mutants/`) that the oracles must detect. A suite that misses a known
+ * bug proves nothing about unknown ones.
  *
- * Each bug comes with the kind of plan that reveals it and a budget of seeds. The same plans are run without the bug
- * too, and must pass: else it is the harness that fails.
+ * Each search has a bias towards plans that expose its mutant, and a budget of seeds. The same plans must
+ * pass on the original code; otherwise the findings are false positives.
  */
 
 import { UNDECIDED } from './linearizability/checker.ts';
@@ -13,16 +13,16 @@ import { drawPlan, type PlanBias } from './plan.ts';
 import { runPlan } from './run.ts';
 
 export interface Hunt {
-  /** Its name. */
+  /** The mutant's name. */
   readonly bug: string;
   readonly bias: PlanBias;
-  /** Seeds within which it must be found. */
+  /** Number of seeds within which the mutant must be detected. */
   readonly seedsMax: number;
 }
 
 const REGISTERS = { read: 1, write: 1 } as const;
 
-/** Three nodes, linearizable, one or two hot keys, many requests at once. */
+/** Three nodes and two hot linearizable keys, with many concurrent requests. */
 const STRICT: PlanBias = {
   nodes: [3],
   n: 3,
@@ -33,9 +33,9 @@ const STRICT: PlanBias = {
   ops: 300,
   opKinds: REGISTERS,
 };
-/** Counters, and keys that are set if nothing is there: two who both believe to be in charge spoil them. */
+/** Adds INCR and SETNX, which expose two nodes acting as leader at once. */
 const UPDATES: PlanBias = { ...STRICT, opKinds: { read: 1, write: 0.5, setnx: 1, incr: 3 }, calm: false };
-/** The same between flushes, by clocks that differ. */
+/** Like `UPDATES`, with flushes and clock skew. */
 const FLUSHES: PlanBias = {
   ...UPDATES,
   opKinds: { read: 1, write: 0.5, setnx: 1, incr: 3, flush: 0.2 },
@@ -44,7 +44,7 @@ const FLUSHES: PlanBias = {
   faults: [2, 6],
 };
 const LOOSE: PlanBias = { ...STRICT, strict: false, keys: 4 };
-/** One replica a key, of four nodes: while it is away, a hint is the only copy. */
+/** N=1 on four nodes: while a key's replica is unavailable, a hint is the only copy. */
 const ONE_COPY: PlanBias = {
   ...LOOSE,
   nodes: [4],
@@ -69,7 +69,7 @@ const SIBLINGS: PlanBias = {
   ops: 300,
   opKinds: { read: 3, write: 3, delete: 0.5 },
 };
-/** Collections on both sides of cuts: one replica is enough. */
+/** Collections with R=W=1, which are written on both sides of network partitions. */
 const COLLECTIONS: PlanBias = {
   ...LOOSE,
   r: 1,
@@ -81,7 +81,7 @@ const COLLECTIONS: PlanBias = {
   faults: [3, 8],
 };
 const CUTS = ['cut', 'cut-one-way', 'isolate', 'break'] as const;
-/** Members come and go, one replica a key: what a change leaves behind is nowhere else. */
+/** Topology changes with N=1: a row that rebalancing misses has no other copy. */
 const MOVES: PlanBias = {
   ...STRICT,
   n: 1,
@@ -96,7 +96,9 @@ const MOVES: PlanBias = {
   changeKinds: ['join', 'leave'],
   faultsNearChanges: true,
 };
-/** One replica a key, in stores whose files come and go: nobody else has what an engine loses. */
+/**
+ * N=1 with enough writes for memtable flushes and compactions: data that an engine loses has no other copy.
+ */
 const ENGINE: PlanBias = {
   ...LOOSE,
   n: 1,
@@ -108,7 +110,7 @@ const ENGINE: PlanBias = {
   durability: 'always',
   faults: [6, 12],
 };
-/** Rows are where they were written: nobody hands them over or compares. */
+/** Disables hinted handoff and anti-entropy, so rows stay where they were written. */
 const NO_UPKEEP = { hintBytesMax: 1, repairIntervalMs: 600_000 } as const;
 
 export const HUNTS: readonly Hunt[] = [
@@ -158,7 +160,7 @@ export const HUNTS: readonly Hunt[] = [
   },
   {
     bug: 'ack-before-commit',
-    // One replica a key: nobody else has what it acknowledged.
+    // With N=1, no other replica has the acknowledged write.
     bias: {
       ...LOOSE,
       n: 1,
@@ -190,7 +192,7 @@ export const HUNTS: readonly Hunt[] = [
   },
   {
     bug: 'repair-skipped',
-    // Neither hints nor anti-entropy make up for it.
+    // Disable hints and anti-entropy, which would mask the bug.
     bias: {
       ...LOOSE,
       upkeep: { hintBytesMax: 1, repairIntervalMs: 600_000 },
@@ -251,7 +253,7 @@ export const HUNTS: readonly Hunt[] = [
   },
   {
     bug: 'frame-sequence-unchecked',
-    // A request forwarded twice is done twice.
+    // A forwarded request that is duplicated executes twice.
     bias: { ...STRICT, nodes: [5], faultKinds: ['double', 'reorder'], faults: [6, 12] },
     seedsMax: 60,
   },
@@ -324,7 +326,8 @@ export const HUNTS: readonly Hunt[] = [
   },
   {
     bug: 'horizon-not-caught-up',
-    // A copy of a disk is 2 s old at most: in a long run more deletes fall between a copy and its return.
+    // A disk snapshot is at most 2 s old. In a long run, more deletes fall between a snapshot and its
+    // restore.
     bias: {
       ...DELETES,
       nodes: [3],
@@ -377,7 +380,7 @@ export const HUNTS: readonly Hunt[] = [
   },
   {
     bug: 'collection-removes-unseen',
-    // A stand-in reads from another node what it does not keep itself: all of it in one row.
+    // A fallback node reads the collection from another node, all in one row.
     bias: {
       ...COLLECTIONS,
       nodes: [5],
@@ -457,7 +460,8 @@ export const HUNTS: readonly Hunt[] = [
   },
   {
     bug: 'copy-from-one',
-    // Strict writes are on a majority of the owners, which are two here: each of them has them all.
+    // Not strict: a strict write reaches a majority, which with N=2 is both replicas, so copying from one
+    // would suffice.
     bias: {
       ...MOVES,
       strict: false,
@@ -473,7 +477,7 @@ export const HUNTS: readonly Hunt[] = [
   },
   {
     bug: 'copy-before-all-know',
-    // A node whose disk is full cannot note the epoch, and goes by the one before.
+    // A node with a full disk cannot persist the new epoch, and keeps using the previous one.
     bias: { ...MOVES, keys: 20, durability: 'always', faultKinds: ['disk-full'], faults: [6, 12] },
     seedsMax: 100,
   },
@@ -484,7 +488,7 @@ export const HUNTS: readonly Hunt[] = [
   },
   {
     bug: 'hint-of-gone-dropped',
-    // Many keys: what a later write replaces is not missed.
+    // Many keys, because a lost write goes unnoticed if a later one overwrites it.
     bias: {
       ...MOVES,
       nodes: [4],
@@ -507,32 +511,32 @@ export const HUNTS: readonly Hunt[] = [
 ];
 
 export interface Verdict {
-  /** The seed that found the bug, and what was found. */
+  /** The seed that detected the mutant, and its finding. */
   readonly caughtBy: number | undefined;
   readonly finding: string;
-  /** Seeds whose plans fail without the bug, among those run. */
+  /** The seeds, among those run, that fail on the original code. */
   readonly falseAlarms: readonly number[];
 }
 
-/** Carries out a plan by nodes with a planted bug. */
+/** Returns a `runPlan` that runs the mutant. */
 export async function runnerWithBug(bug: string): Promise<typeof runPlan> {
   const broken = await loadWithBug<{ runPlan: typeof runPlan }>(bug, 'sim/run.ts');
   return broken.runPlan;
 }
 
-/** Hunts one bug: seeds from 1 until it is found, and the same plans without it. */
-/** Whether a history took too long to judge: that is no fault. */
+/** Returns true if the linearizability search reached its limit, which is not a violation. */
 function isUndecided({ text }: Finding): boolean {
   return text.includes(UNDECIDED);
 }
 
+/** Runs seeds from 1 on both the original code and the mutant, until the mutant is detected. */
 export async function hunt({ bug, bias, seedsMax }: Hunt): Promise<Verdict> {
   const runBroken = await runnerWithBug(bug);
   const falseAlarms: number[] = [];
   for (let seed = 1; seed <= seedsMax; seed++) {
     const plan = drawPlan(seed, bias);
     const sound = runPlan(plan).findings;
-    // Whoever could not judge it without the bug says nothing of it with the bug.
+    // A plan that is undecided on the original code says nothing about the mutant.
     if (sound.some(isUndecided)) continue;
     if (sound.length > 0) falseAlarms.push(seed);
     const found = runBroken(plan).findings.find((finding) => !isUndecided(finding));
@@ -542,11 +546,11 @@ export async function hunt({ bug, bias, seedsMax }: Hunt): Promise<Verdict> {
   return { caughtBy: undefined, finding: '', falseAlarms };
 }
 
-/** @throws Error for a bug that is unknown, or that simulated runs do not look for. */
+/** @throws Error if the mutant is unknown or has no targeted search */
 export function huntOf(bug: string): Hunt {
   const found = HUNTS.find((one) => one.bug === bugNamed(bug).name);
   if (found !== undefined) return found;
   throw new Error(
-    `no plans for ${bug}, which other tests find; there are for: ${HUNTS.map((one) => one.bug).join(', ')}`,
+    `no targeted search for ${bug}, which other tests detect; searches exist for: ${HUNTS.map((one) => one.bug).join(', ')}`,
   );
 }

@@ -1,12 +1,12 @@
 /**
- * The trace: a running hash over everything that happened, and on request the readable log of it.
+ * The trace: a running hash of all events, and optionally a human-readable log.
  *
- * Two runs are the same run if their hashes are equal: each event (when, what, where, which bytes)
- * goes in. Hashing must cost next to nothing, so an event is four numbers mixed into two 32-bit
- * lanes (Murmur3's mixing), and the readable line is built only when somebody reads it.
+ * Every event (time, kind, node, content) enters the hash, so equal hashes mean identical runs. To keep this
+ * cheap, an event is four numbers mixed into two 32-bit lanes with Murmur3's mixing step, and log lines are
+ * built only if there is a sink.
  */
 
-/** What can happen in a run. The number goes into the hash: add at the end. */
+/** The kinds of events. Their numbers enter the hash, so add new ones at the end. */
 export const EVENT = {
   frame: 1,
   frameCorrupted: 2,
@@ -25,7 +25,7 @@ export const EVENT = {
 
 export type EventKind = (typeof EVENT)[keyof typeof EVENT];
 
-/** Where readable lines go, if anywhere. */
+/** Receives the lines of the log. */
 export type TraceSink = (line: string) => void;
 
 export class Trace {
@@ -39,7 +39,10 @@ export class Trace {
     this.sink = sink;
   }
 
-  /** Takes an event into the hash. `detail` and `more` stand for its bytes (checksum, length, id). */
+  /**
+   * Mixes an event into the hash. `detail` and `more` summarize its content, such as a checksum, length or
+   * id.
+   */
   add(now: number, kind: EventKind, node: number, detail: number, more: number): void {
     this.#a = mix(this.#a, (now & 0x7fffffff) ^ (kind << 24));
     this.#b = mix(this.#b, (node + 1) * 0x10001 + (Math.floor(now / 0x80000000) | 0));
@@ -47,7 +50,7 @@ export class Trace {
     this.#b = mix(this.#b, detail ^ more);
   }
 
-  /** Writes a readable line, if anybody reads. `line` is built only then. */
+  /** Writes a log line. `line` is called only if there is a sink. */
   say(now: number, line: () => string): void {
     if (this.sink) this.sink(`${(now / 1000).toFixed(3).padStart(11)} ms  ${line()}`);
   }

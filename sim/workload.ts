@@ -1,8 +1,8 @@
 /**
- * The workload: virtual clients that send a plan's requests as Redis commands and record the replies.
+ * The workload: simulated clients that send a plan's requests as Redis commands and record the replies.
  *
- * A client whose node is down goes to the next one that is up. When a process ends under a request,
- * its client saw the connection break: the outcome is unknown.
+ * A client whose node is down uses the next one that is up. If a process exits during a request, the client
+ * sees its connection break, and the outcome is unknown.
  */
 
 import { bytesOfBase64Url } from '../src/base/base64.ts';
@@ -21,25 +21,25 @@ import { type Exchange, sendPipeline } from './resp.ts';
 import type { Micros, Schedule } from './schedule.ts';
 import { EVENT, type Trace } from './trace.ts';
 
-/** What a client keeps of a key it read. */
+/** The causal context and value ids from a client's last read of a key. */
 interface Ticket {
   readonly context: string;
   readonly seen: readonly number[];
 }
 
-/** Whether a request only looks. */
+/** Returns true for a read of a register. */
 export function isReadKind(kind: PlanOp['kind']): boolean {
   return kind === 'read' || kind === 'versions';
 }
 
 const readOnlyKinds: ReadonlySet<PlanOp['kind']> = new Set(['exists', 'sum', 'locate', 'check']);
 
-/** Whether a request changes nothing. */
+/** Returns true if a request changes nothing. */
 function isLook({ kind, collection }: Pick<OpRecord, 'kind' | 'collection'>): boolean {
   return isReadKind(kind) || readOnlyKinds.has(kind) || collection?.deed === 'read';
 }
 
-/** What a request may say beyond the plan. */
+/** Options for requests that are not part of the plan. */
 export interface InvokeOptions {
   readonly phase?: Phase;
   readonly policy?: Policy;
@@ -57,7 +57,7 @@ function pipelinesOf(ops: readonly PlanOp[]): PlanOp[][] {
   return pipelines;
 }
 
-/** What the log says of a request's client. */
+/** Formats the details of a request for the log. */
 function wordsOf({ client, plain, collection, command }: PlanOp): string {
   if (command !== undefined) return ` by ${command}`;
   if (collection !== undefined) return ` ${collection.deed} ${collection.name}`;
@@ -67,11 +67,11 @@ function wordsOf({ client, plain, collection, command }: PlanOp): string {
 
 export class Workload {
   readonly history: OpRecord[] = [];
-  /** Requests whose elements were added again. */
+  /** Requests whose elements were re-added. */
   readonly addedAgain: Set<number> = new Set();
-  /** Requests under way. */
+  /** Number of requests in flight. */
   pending = 0;
-  /** When the last one was answered. */
+  /** Time of the latest reply. */
   answeredAt: Micros = 0;
   readonly #schedule: Schedule;
   readonly #trace: Trace;
@@ -100,14 +100,14 @@ export class Workload {
   }
 
   /**
-   * Sends a request from the first machine that is up, from `op.node` on.
-   * @returns its record, or undefined if every machine is down.
+   * Sends a request to the first machine that is up, starting at `op.node`.
+   * @returns its record, or undefined if every machine is down
    */
   invoke(op: PlanOp, options: InvokeOptions = {}): OpRecord | undefined {
     return this.#invokeAll([op], options)[0];
   }
 
-  /** The same for a pipeline. */
+  /** Like `invoke`, for a pipeline. */
   #invokeAll(ops: readonly PlanOp[], options: InvokeOptions): OpRecord[] {
     const machine = this.#machineFor(ops[0]!.node);
     if (machine === undefined) return [];
@@ -126,7 +126,7 @@ export class Workload {
   #record(machine: Machine, op: PlanOp, deadlines: number, options: InvokeOptions): OpRecord {
     const isAgain = op.collection?.deed === 'again';
     const target = op.to ?? (isAgain ? this.#targetAgain(op) : this.#targetOf(op));
-    // Who has nothing to add again reads.
+    // A client that has nothing to re-add reads instead.
     const isIdle = isAgain && target === 0;
     if (isAgain && !isIdle) this.addedAgain.add(target);
     const record: OpRecord = {
@@ -167,7 +167,7 @@ export class Workload {
     return record;
   }
 
-  /** Whose element a removal from a set or list is to take: any that was ever added, or is to be. */
+  /** Picks the element to remove from a set or list, among all adds sent so far. */
   #targetOf({ key, collection }: PlanOp): number {
     if (collection?.deed !== 'remove') return 0;
     const added = this.history.filter((op) => op.key === key && op.collection?.deed.startsWith('add'));
@@ -175,8 +175,8 @@ export class Workload {
   }
 
   /**
-   * Whose element is added again: one that was acknowledged. Of a sorted set mostly the last score of the member; of a set often what was
-   * removed last, which may not be known everywhere yet.
+   * Picks an acknowledged element to re-add. It prefers a sorted-set member's latest score, or the set
+   * element that was removed last, whose removal may not have reached every replica.
    */
   #targetAgain({ key, collection }: PlanOp): number {
     const { name, choice } = collection!;
@@ -202,13 +202,13 @@ export class Workload {
     return undefined;
   }
 
-  /** The policy that a request names, if any. */
+  /** Returns the request's explicit policy, if any. */
   #policyOf(op: PlanOp, options: InvokeOptions): Policy | undefined {
     if (op.plain) return { ...policyOfPlan(this.#plan), conflicts: 'last-write-wins' };
     return options.policy ?? (op.namesPolicy ? policyOfPlan(this.#plan) : undefined);
   }
 
-  /** The commands of a request; none for a `delete`, which is sent here. */
+  /** Returns the commands of a request. A `delete` has none, and is sent directly. */
   #prepare(node: SimulatedNode, op: PlanOp, record: OpRecord, options: InvokeOptions): Exchange[] {
     const policy = this.#policyOf(op, options);
     const hasTicket = op.client !== undefined && op.kind !== 'versions';
@@ -225,7 +225,10 @@ export class Workload {
     return [{ commands, done: (replies) => this.#answered(op, record, resultOf(request, replies)) }];
   }
 
-  /** Calls the node directly: no command writes a tombstone with a value, which tells the witness whose it is. */
+  /**
+   * Calls the node directly, because no command writes a tombstone with a value, which the witness needs to
+   * identify the request.
+   */
   #delete(node: SimulatedNode, op: PlanOp, record: OpRecord, policy?: Policy, ticket?: Ticket): void {
     const body = {
       kind: KIND_TOMBSTONE,
@@ -247,7 +250,7 @@ export class Workload {
     if (result instanceof ErrorReply) {
       record.code = result.code;
       this.#trace.say(this.#schedule.now, () => `#${record.id} ${result.text}`);
-      // As for any Redis client, only the first word tells whether something may have been written.
+      // As for any Redis client, only the error prefix shows whether something may have been written.
       this.#settle(record, isLook(record) ? 'none' : result.code === 'UNKNOWN' ? 'unknown' : 'fail');
       return;
     }

@@ -118,13 +118,13 @@ function explain<S extends Held, A>(
     .filter((i) => i !== stuck && !taken.has(i) && operations[i]!.invoke <= operations[stuck]!.return)
     .sort((a, b) => operations[b]!.invoke - operations[a]!.invoke);
   const lines = [
-    `${order.length} of ${operations.length} operations can be put in an order; it ends`,
+    `${order.length} of ${operations.length} operations can be linearized, ending with`,
     ...order.slice(-linesMax).map(line),
-    `  which leaves ${heldText(state)}. In no order is there a place for`,
+    `  which leaves the value ${heldText(state)}. No linearization can include`,
     line(stuck),
   ];
   if (besides.length > 0) {
-    lines.push('  and what was under way as well does not help:', ...besides.slice(0, linesMax).map(line));
+    lines.push('  even with these concurrent operations:', ...besides.slice(0, linesMax).map(line));
     if (besides.length > linesMax) lines.push(`    and ${besides.length - linesMax} more`);
   }
   return lines.join('\n');

@@ -120,8 +120,8 @@ function registerText(action: RegisterAction): string {
 
 function answerText(result: boolean | number | undefined): string {
   if (result === undefined) return '';
-  if (typeof result === 'number') return `, answered ${result}`;
-  return result ? ', done' : ', refused';
+  if (typeof result === 'number') return `, returned ${result}`;
+  return result ? ', applied' : ', rejected';
 }
 
 export function heldText(value: Held): string {

@@ -52,7 +52,7 @@ const mark = '?bug=';
 export function bugNamed(name: string): PlantedBug {
   const found = PLANTED_BUGS.find((bug) => bug.name === name);
   if (found !== undefined) return found;
-  throw new Error(`no planted bug ${name}; there are: ${PLANTED_BUGS.map((bug) => bug.name).join(', ')}`);
+  throw new Error(`unknown mutant ${name}; known mutants: ${PLANTED_BUGS.map((bug) => bug.name).join(', ')}`);
 }
 
 /**
@@ -66,10 +66,10 @@ export function plant({ name, patches }: PlantedBug, file: string, source: strin
     if (patched !== file) continue;
     const [before, after, ...more] = planted.split(sound);
     if (after === undefined || more.length > 0) {
-      const found = after === undefined ? 'does not stand there' : `stands there ${more.length + 1} times`;
+      const found = after === undefined ? 'was not found' : `occurs ${more.length + 1} times`;
       throw new Error(
-        `planted bug ${name} no longer applies to ${file}: the text it replaces ${found}. ` +
-          `Bring its patch in sim/mutants/ up to date: ${sound}`,
+        `mutant ${name} no longer applies to ${file}: the text it replaces ${found}. ` +
+          `Update its patch in sim/mutants/: ${sound}`,
       );
     }
     planted = before + broken + after;
@@ -84,7 +84,7 @@ export function plant({ name, patches }: PlantedBug, file: string, source: strin
  */
 export async function loadWithBug<Module>(name: string, file: string): Promise<Module> {
   if (!isChanged(file, bugNamed(name)))
-    throw new Error(`planted bug ${name} is nowhere in what ${file} imports`);
+    throw new Error(`mutant ${name} patches neither ${file} nor its imports`);
   return await import(root + file + mark + name);
 }
 

@@ -1,10 +1,13 @@
 /**
- * P1: an acknowledged write is never lost. It is readable, or overwritten by a greater stamp (a later
- * write, or a flush).
+ * P1: an acknowledged write is never lost. It stays readable unless a later write or a flush supersedes it
+ * with a greater timestamp.
  *
- * Judged four times: when chaos ends, the write is on some disk, if only as a hint for its owner; when the
- * cluster has recovered, it is on a replica's disk; reads at R see it wherever R+W>N (or wherever replicas
- * become equal by themselves); and it is still there at the end.
+ * The oracle checks four points:
+ *
+ * 1. When the fault phase ends, the write is on some disk, possibly only as a hint.
+ * 2. After recovery, it is on a replica's disk.
+ * 3. Reads at R return it, if R+W>N or the replicas must have converged.
+ * 4. It is still on a replica's disk after those reads.
  */
 
 import { rowKeyOf } from '../../src/rows/key.ts';
@@ -16,11 +19,11 @@ import { keyOf } from '../keys.ts';
 import { type Finding, type KeyState, opText, type RunRecord } from './oracle.ts';
 import { stampsFollowTime } from './order.ts';
 
-/** No simulated clock is further behind: 200 ms of skew and some drift. */
+/** Maximum lag of a simulated clock: 200 ms of skew, plus drift. */
 const CLOCK_BEHIND_MAX_MS = 250;
 
 export function judgeAcknowledged(run: RunRecord): Finding[] {
-  // Under policy `siblings` no stamp is the greatest: see `siblings.ts`.
+  // Timestamps do not order writes under policy `siblings`; see `siblings.ts`.
   if (run.plan.siblings !== undefined) return [];
   const findings: Finding[] = [];
   const inChaos: Newest = new Map();
@@ -31,13 +34,13 @@ export function judgeAcknowledged(run: RunRecord): Finding[] {
     const stamp = run.witness.stamps.get(op.id);
     if (stamp === undefined) {
       if (mayBeOverwrittenUnseen(run, op)) continue;
-      findings.push({ oracle: 'P1', text: `${opText(op)} was acknowledged and no disk ever stored it` });
+      findings.push({ oracle: 'P1', text: `${opText(op)} was acknowledged but no disk ever stored it` });
       continue;
     }
     if (op.returnedAt <= run.chaosEndedAt) raise(inChaos, op, stamp);
     if (op.phase === 'work') raise(newest, op, stamp);
   }
-  findings.push(...judgeDisks(run, run.chaosEnded, inChaos, 'on no disk when chaos ended'));
+  findings.push(...judgeDisks(run, run.chaosEnded, inChaos, 'on no disk when the fault phase ended'));
   findings.push(...judgeDisks(run, run.recovered, newest, "on no replica's disk after recovery"));
   findings.push(...judgeDisks(run, run.beforeRepair, newest, "on no replica's disk after reads"));
   run.coverage.count('acknowledged', readsSeeAll(run), newest.size);
@@ -52,21 +55,23 @@ function raise(newest: Newest, op: OpRecord, stamp: Stamp): void {
   if (known === undefined || compareStamps(stamp, known.stamp) > 0) newest.set(op.key, { op, stamp });
 }
 
-/** Whether every read after recovery must see every acknowledged write. */
+/** Returns true if every read after recovery must see every acknowledged write. */
 function readsSeeAll({ plan }: RunRecord): boolean {
   return plan.r + plan.w > plan.n || isMadeEqual(plan);
 }
 
-/** Whether nothing need be left of a write: what overwrote it is dead, and its tombstone was collected. */
+/**
+ * Returns true if no trace of a write need remain, because it was superseded by a tombstone that has been
+ * collected.
+ */
 function isCollected(run: RunRecord, state: KeyState, stamp: Stamp): boolean {
   const dead = run.witness.deadMax.get(state.rowKey);
   return dead !== undefined && compareStamps(dead, stamp) >= 0 && stampTime(dead) <= state.horizonMs;
 }
 
 /**
- * Whether a row of the key that is not stamped below this one may have been there or have come with it:
- * the greater of two rows is stored alone. The stamp of a row that was never stored is not known, but
- * it is not below its coordinator's clock.
+ * Returns true if a row with an equal or greater timestamp may have existed or arrived at the same time, so
+ * that this write was never stored. Its timestamp is then unknown, but is at least its coordinator's clock.
  */
 function mayBeOverwrittenUnseen(run: RunRecord, op: OpRecord): boolean {
   if (hasWildClocks(run.plan)) return true;
@@ -93,7 +98,7 @@ function judgeDisks(run: RunRecord, states: readonly KeyState[], newest: Newest,
     const held = state.replicas.map(
       ({ node, row }) => `${node} holds ${row ? stampText(rowStamp(row)) : 'nothing'}`,
     );
-    const text = `${opText(op)} was acknowledged with stamp ${stampText(stamp)} and is ${where}`;
+    const text = `${opText(op)} was acknowledged with timestamp ${stampText(stamp)} and is ${where}`;
     findings.push({ oracle: 'P1', text: `${text}: ${held.join(', ')}` });
   }
   return findings;
@@ -116,9 +121,9 @@ function judgeReads(run: RunRecord, newest: Newest): Finding[] {
     findings.push({
       oracle: 'P1',
       text:
-        `${opText(acknowledged.op)} was acknowledged with stamp ${stampText(acknowledged.stamp)}; after healing ` +
+        `${opText(acknowledged.op)} was acknowledged with timestamp ${stampText(acknowledged.stamp)}; after healing ` +
         `a read at R=${run.plan.r} by node ${read.node} (#${read.id}) found ` +
-        (read.seen === 0 ? 'nothing' : `the value of #${read.seen}, stamp ${stampText(seenStamp)}`),
+        (read.seen === 0 ? 'nothing' : `the value of #${read.seen}, timestamp ${stampText(seenStamp)}`),
     });
   }
   return findings;

@@ -1,4 +1,4 @@
-/** Every oracle, in the order their findings are reported: the most telling first. */
+/** All oracles in reporting order, with the most informative first. */
 
 import { judgeAcknowledged } from './acknowledged.ts';
 import { judgeBounds } from './bounds.ts';

@@ -1,7 +1,7 @@
 /**
- * What holds of every run: no node throws, every request is answered once and not long after its
- * deadline, reads succeed again after healing, nothing is left in flight, no dot is issued twice; and in a calm run, in which nothing
- * goes wrong, nothing fails and every increment counts.
+ * Invariants of every run: no node throws, every request is answered exactly once and at most shortly after
+ * its deadline, requests succeed after healing, nothing is left in flight, and no dot is issued twice. In a
+ * fault-free run, no request fails and every increment counts.
  */
 
 import type { OpRecord } from '../history.ts';
@@ -9,7 +9,10 @@ import type { Plan } from '../plan.ts';
 import { isCalm } from './calm.ts';
 import { type Finding, opText, type RunRecord } from './oracle.ts';
 
-/** After the deadline: two ticks, a turn, and a forwarded request's own two ticks. */
+/**
+ * Returns the allowed delay after a deadline: two ticks, an iteration, and two more ticks for a forwarded
+ * request.
+ */
 function slackMs(plan: Plan): number {
   return 5 * plan.tickMs + plan.turnUs / 500 + 20;
 }
@@ -50,19 +53,28 @@ export function judgeBounds(run: RunRecord): Finding[] {
   return findings;
 }
 
-/** Returns true if a request failed before its deadline. The reply has no code that tells a missing quorum from a timeout. */
+/**
+ * Returns true if a request failed before its deadline. No error code distinguishes a missing quorum from a
+ * timeout.
+ */
 function isQuorumMissing({ requestTimeoutMs }: Plan, op: OpRecord): boolean {
   const isInTime = op.returnedAt - op.invokedAt < requestTimeoutMs * 1000;
   return isInTime && (op.code === 'TRYAGAIN' || op.code === 'UNKNOWN');
 }
 
-/** Where W=N a flush needs a newcomer too, which may not have started yet: docs/internals/known-limitations.md. */
+/**
+ * With W=N, a flush also needs a joining node, which may not have started yet
+ * (docs/internals/known-limitations.md).
+ */
 function isFlushWaiting(plan: Plan, op: OpRecord): boolean {
   if (op.kind !== 'flush' || !isQuorumMissing(plan, op)) return false;
   return plan.churn?.changes.some(({ kind }) => kind === 'join') === true;
 }
 
-/** A strict write that meets both a flush and another epoch may be left in doubt, and so may the flush: docs/internals/consensus.md. */
+/**
+ * A linearizable write that overlaps both a flush and an epoch change may have an unknown outcome, and so may
+ * the flush (docs/internals/consensus.md).
+ */
 function isInDoubtByFlush({ plan, history }: RunRecord, op: OpRecord): boolean {
   if (!plan.strict || plan.churn === undefined || op.outcome !== 'unknown' || !isQuorumMissing(plan, op))
     return false;
@@ -76,23 +88,23 @@ function judgeCalm(run: RunRecord): Finding[] {
   const findings: Finding[] = [];
   const increments = new Map<number, OpRecord[]>();
   for (const op of run.history) {
-    // Too many siblings are refused however calm it is, and a node that comes or goes says so.
+    // Even without faults, the sibling limit applies, and a joining or leaving node rejects requests.
     const isPassing = run.plan.churn !== undefined && (op.code === 'LOADING' || op.code === 'MOVED');
     const isExcused = op.code === 'SIBLINGS' || isPassing || isFlushWaiting(run.plan, op);
     if (op.outcome !== 'ok' && !isExcused && !isInDoubtByFlush(run, op)) {
       findings.push({
         oracle: 'calm',
-        text: `nothing went wrong, and ${opText(op)} answered ${op.outcome} ${op.code}`,
+        text: `in a fault-free run, ${opText(op)} returned ${op.outcome} ${op.code}`,
       });
     }
     if (op.kind === 'incr') increments.set(op.key, [...(increments.get(op.key) ?? []), op]);
   }
-  // Where the first owner changes, two may coordinate one key for a moment: docs/concepts/guarantees.md.
+  // When a key's primary changes, two nodes may briefly coordinate it (docs/concepts/guarantees.md).
   if (run.plan.churn !== undefined || run.history.some((op) => op.kind === 'flush')) return findings;
   for (const [key, ops] of increments) {
     const replies = new Set(ops.map((op) => op.reply));
     if (replies.size !== ops.length || Math.max(...replies) !== ops.length) {
-      const text = `counter${key} was incremented ${ops.length} times and answered ${[...replies].join(' ')}`;
+      const text = `counter${key} was incremented ${ops.length} times but returned ${[...replies].join(' ')}`;
       findings.push({ oracle: 'calm', text });
     }
   }

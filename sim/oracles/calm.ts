@@ -1,9 +1,9 @@
-/** Runs in which nothing goes wrong: more is asked of them. */
+/** Identifies fault-free plans, which the oracles check more strictly. */
 
 import type { DiskProfile } from '../disk.ts';
 import type { Plan } from '../plan.ts';
 
-/** Nothing goes wrong, and nothing is slow enough to look like it. */
+/** Returns true if the plan has no faults, and nothing slow enough to look like one. */
 export function isCalm(plan: Plan): boolean {
   return (
     plan.faults.length === 0 &&
@@ -16,8 +16,9 @@ export function isCalm(plan: Plan): boolean {
 }
 
 /**
- * One round of a busy collection fills so short a log, and the next write waits for its flush and for cleaning: for some dozen
- * operations of the disk. Writes were seen to take 350 ms there, and a request may need several.
+ * One update batch of a busy collection fills such a small WAL file. The next write then waits for a memtable
+ * flush and value-log garbage collection, which take dozens of disk operations. Such writes were measured at
+ * 350 ms, and a request may need several.
  */
 function isDiskSlow({ delayMeanUs, logBytes }: DiskProfile): boolean {
   return delayMeanUs > 2000 && logBytes <= 4096;

@@ -1,17 +1,19 @@
 /**
- * P5 of collections, by what clients were told of each element:
+ * P5 for collections, checked from the replies that clients received:
  *
- * - *added*: what was acknowledged is there at the end, unless somebody removed it who had seen it.
- * - *added again*: the same holds of each add of an element, though it was there: a remove that was answered before does not take it.
- * - *removed*: what somebody saw and removed is gone for good, unless it was added again and they may not have seen that.
- * - What is shown was added by somebody, is shown once, and sizes agree with it.
- * - *values and scores*: that of a field or member is an element of its own, so one that was overwritten counts as removed. It is shown
- *   under the name that it was written to; members come in the order of their scores, and the lowest is popped.
- * - *order*: what was pushed to an end of a list, or added to a stream, when others were there lies beyond them for ever.
- * - *taken by two*: never under a linearizable policy, nor where nothing goes wrong.
- * - *groups*: each entry of a stream was given to a consumer, or is given when all is healed.
+ * - *Add*: an acknowledged element is present at the end, unless a request that observed it removed it.
+ * - *Re-add*: the same holds for each add of an existing element. An earlier remove does not cancel it.
+ * - *Remove*: an element that was observed and removed never returns, unless the remove may have missed a
+ *   re-add.
+ * - *Reads*: every returned element was added and appears once, and the size matches.
+ * - *Values and scores*: each is an element of its own, so overwriting removes it. It appears under the name
+ *   it was written to. Members are in score order, and a pop returns the lowest.
+ * - *Order*: an element pushed onto a list or added to a stream stays on that side of the elements that were
+ *   already there.
+ * - *Pops*: under a linearizable policy or without faults, no element is popped twice.
+ * - *Consumer groups*: every stream entry is delivered, at the latest after healing.
  *
- * Linearizable collections are also judged by `linearizable.ts`.
+ * `linearizable.ts` also checks linearizable collections.
  */
 
 import { compareStamps } from '../../src/rows/row.ts';
@@ -24,7 +26,7 @@ import { isJudgedAsRegisters } from '../plan.ts';
 import { isCalm } from './calm.ts';
 import { type Finding, opText, type RunRecord } from './oracle.ts';
 
-/** Clocks differ by less than this, milliseconds. */
+/** Upper bound on clock differences, in milliseconds. */
 const doubtMs = 500;
 
 export function judgeCollections(run: RunRecord): Finding[] {
@@ -38,7 +40,7 @@ export function judgeCollections(run: RunRecord): Finding[] {
 const mayHaveTaken = ({ outcome }: OpRecord): boolean => outcome !== 'fail' && outcome !== 'none';
 const isAdd = ({ collection }: OpRecord): boolean => collection!.deed.startsWith('add');
 const isAgain = ({ collection }: OpRecord): boolean => collection!.deed === 'again';
-/** The element of an add, first or not. */
+/** Returns the element that an add or re-add inserts. */
 const elementOf = (op: OpRecord): number => (isAgain(op) ? op.target : op.id);
 const isTake = ({ collection }: OpRecord): boolean => collection!.deed.startsWith('take');
 const isAtRest = ({ phase, outcome }: OpRecord): boolean =>
@@ -47,14 +49,14 @@ const isAtRest = ({ phase, outcome }: OpRecord): boolean =>
 class Judge {
   readonly #run: RunRecord;
   readonly #ops: readonly OpRecord[];
-  /** Elements have names under which one replaces another. */
+  /** True for hashes and sorted sets, where an element replaces another of the same name. */
   readonly #isNamed: boolean;
   readonly #isSorted: boolean;
   readonly #isStream: boolean;
   readonly #isList: boolean;
-  /** Changes happen one after the other, and each sees those before. */
+  /** True if changes are serialized, so that each observes all earlier ones. */
   readonly #isSerial: boolean;
-  /** By element: who may have added it again. */
+  /** For each element, the requests that may have re-added it. */
   readonly #again: ReadonlyMap<number, readonly OpRecord[]>;
   readonly #findings: Finding[] = [];
 
@@ -98,13 +100,13 @@ class Judge {
     return this.#run.history[id - 1];
   }
 
-  /** All who may have added an element. */
+  /** Returns all requests that may have added an element. */
   #addersOf(id: number): readonly OpRecord[] {
     const first = this.#op(id);
     return first === undefined ? [] : [first, ...(this.#again.get(id) ?? [])];
   }
 
-  /** What was shown was written, once, and is as much as is said. */
+  /** Checks that every returned element was written and appears once, and that the size matches. */
   #judgeShown(op: OpRecord): void {
     const { before = [], given, count } = op.told!;
     for (const elements of [before, given]) {
@@ -112,23 +114,25 @@ class Judge {
       for (const { id, name } of elements) {
         const source = this.#op(id);
         if (source === undefined || source.key !== op.key || !isAdd(source))
-          this.#find(`${opText(op)} was shown #${id}, which nobody added`);
+          this.#find(`${opText(op)} returned #${id}, which was never added`);
         else if (!mayHaveTaken(source))
-          this.#find(`${opText(op)} was shown the element of ${opText(source)}, which had failed`);
+          this.#find(`${opText(op)} returned the element of ${opText(source)}, which had failed`);
         else if (source.invokeOrder > op.returnOrder)
-          this.#find(`${opText(op)} was shown the element of ${opText(source)} before it was sent`);
+          this.#find(`${opText(op)} returned the element of ${opText(source)} before it was sent`);
         else if (this.#isNamed && source.collection!.name !== name)
-          this.#find(`${opText(op)} was shown for ${name} what ${opText(source)} wrote`);
+          this.#find(
+            `${opText(op)} returned for ${name} the value of ${opText(source)}, which wrote another name`,
+          );
         const what = this.#isNamed ? name : `#${id}`;
-        if (seen.has(what)) this.#find(`${opText(op)} was shown ${what} twice: ${elementsText(elements)}`);
+        if (seen.has(what)) this.#find(`${opText(op)} returned ${what} twice: ${elementsText(elements)}`);
         seen.add(what);
       }
     }
     if (op.collection!.deed === 'read' && count !== before.length)
-      this.#find(`${opText(op)} was told of ${count} elements and shown ${elementsText(before)}`);
+      this.#find(`${opText(op)} returned size ${count} but the elements ${elementsText(before)}`);
   }
 
-  /** Whoever added something beyond others that they saw finds it beyond them in every later reading. */
+  /** Checks that a pushed element stays on the same side of the elements that its request observed. */
   #judgeOrder(): void {
     const places = this.#ops.flatMap(({ told }) =>
       told?.before === undefined ? [] : [new Map(told.before.map(({ id }, place) => [id, place]))],
@@ -146,15 +150,15 @@ class Judge {
     }
   }
 
-  /** The score of a member is the id of its element. */
+  /** A member's score is the id of its element. */
   #judgeScoreOrder(): void {
     for (const op of this.#ops) {
       if (op.told?.before === undefined) continue;
       const { before, given } = op.told;
       if (before.some(({ id }, at) => at > 0 && id < before[at - 1]!.id))
-        this.#find(`${opText(op)} was shown ${elementsText(before)}, which is not the order of scores`);
+        this.#find(`${opText(op)} returned ${elementsText(before)}, which is not in score order`);
       else if (isTake(op) && given[0]?.id !== before[0]?.id)
-        this.#find(`${opText(op)} was given ${elementsText(given)} as the lowest of ${elementsText(before)}`);
+        this.#find(`${opText(op)} popped ${elementsText(given)} as the lowest of ${elementsText(before)}`);
     }
   }
 
@@ -165,18 +169,21 @@ class Judge {
       for (const { id } of op.told?.given ?? []) {
         const all = [...(takers.get(id) ?? []), op];
         const returns = this.#again.get(id)?.filter((again) => !this.#foundItThere(again)).length ?? 0;
-        if (all.length > 1 + returns) this.#find(`#${id} was given to ${all.map(opText).join(' and to ')}`);
+        if (all.length > 1 + returns) this.#find(`#${id} was popped by ${all.map(opText).join(' and by ')}`);
         takers.set(id, all);
       }
     }
   }
 
-  /** Whether who added an element again was told that it was there. Of a member with a score the count does not say which score. */
+  /**
+   * Returns true if a re-add found the element present. For a sorted set, the count does not reveal which
+   * score the member had.
+   */
   #foundItThere({ told, target }: OpRecord): boolean {
     return this.#isNamed ? told?.before?.some(({ id }) => id === target) === true : told?.count === 0;
   }
 
-  /** What a change surely removed: its client saw it, or named it. */
+  /** Returns the elements that a change certainly removed, because it observed or named them. */
   #removedBy(op: OpRecord): readonly number[] {
     const { told, collection, target } = op;
     if (op.outcome !== 'ok' || told === undefined) return [];
@@ -193,7 +200,7 @@ class Judge {
     return told.count === 0 ? [] : [target];
   }
 
-  /** Whether a change may have removed the element of `added`, as far as clients can know. */
+  /** Returns true if, judging by the replies, a change may have removed the element of `added`. */
   #mayRemove(op: OpRecord, added: OpRecord): boolean {
     const { deed, name } = op.collection!;
     if (op.id === added.id || !mayHaveTaken(op) || deed === 'read' || deed === 'drain') return false;
@@ -202,7 +209,7 @@ class Judge {
     if (isKnown && op.returnOrder < added.invokeOrder) return false;
     if (this.#removedBy(op).includes(elementOf(added))) return true;
     const before = isKnown ? op.told?.before : undefined;
-    // Whoever took something of a set or list, and was not told what, is counted in `#judgeLost`.
+    // `#checkLost` accounts for set and list pops of unknown outcome.
     if (isTake(op)) return this.#isNamed && (!isKnown || this.#standsFor(op.told!.given, added));
     if (this.#isNamed) {
       const own = added.collection!.name;
@@ -215,21 +222,27 @@ class Judge {
     return !isKnown && op.target === elementOf(added);
   }
 
-  /** Of several values of a name that were written at once one is shown, and all go. Not if `added` had replaced what is shown. */
+  /**
+   * Returns true if an element in `elements` may hide that of `added`. Of concurrent values for one name, a
+   * read returns one and a remove deletes all. A value that `added` replaced cannot hide it.
+   */
   #standsFor(elements: readonly Element[], added: OpRecord): boolean {
     const shown = elements.find((one) => one.name === added.collection!.name);
     if (shown === undefined) return false;
     return !this.#removedBy(added).includes(shown.id) || this.#mayOutlast(shown.id, added);
   }
 
-  /** Whether an element was added again by somebody whom its remover may not have seen. */
+  /** Returns true if the element has a re-add that `remover` may not have observed. */
   #mayOutlast(id: number, remover: OpRecord): boolean {
     const isSeen = (again: OpRecord): boolean =>
       this.#isSerial && again.outcome === 'ok' && again.returnOrder < remover.invokeOrder;
     return this.#again.get(id)?.every(isSeen) === false;
   }
 
-  /** Where changes are serial, who wrote or removed a name after all adds of its element were answered saw it without looking. */
+  /**
+   * Returns a request that overwrote or removed the element's name after all its adds were acknowledged. If
+   * changes are serialized, that request observed the element even without reading.
+   */
   #overwriterOf({ id, name }: Element): OpRecord | undefined {
     if (!this.#isNamed || !this.#isSerial) return undefined;
     const adders = this.#addersOf(id);
@@ -242,7 +255,7 @@ class Judge {
     );
   }
 
-  /** Whether a flush may have ended it. */
+  /** Returns true if a flush may have deleted the element. */
   #mayBeFlushed(op: OpRecord): boolean {
     const { history, witness, floor } = this.#run;
     if (!history.some((other) => other.kind === 'flush' && mayHaveTaken(other))) return false;
@@ -263,29 +276,29 @@ class Judge {
     ).length;
     for (const read of reads) {
       const shown = read.told!.before!;
-      // One that was written at the same time may be shown in its place.
+      // A concurrent value for the same name may be returned instead.
       const isShown = (op: OpRecord): boolean =>
         shown.some((one) => (this.#isNamed ? one.name === op.collection!.name : one.id === elementOf(op)));
       const lost = kept.filter((op) => !isShown(op));
       if (new Set(lost.map(elementOf)).size <= takersUnheard) continue;
       const others = lost.length === 1 ? '' : ` and ${lost.length - 1} others`;
-      const text = `${opText(lost[0]!)}${others} acknowledged, removed by ${takersUnheard} at most, and ${opText(read)} (${read.phase}) found`;
+      const text = `${opText(lost[0]!)}${others} acknowledged, at most ${takersUnheard} may have been popped, but ${opText(read)} (${read.phase}) found`;
       this.#find(`${text} ${elementsText(shown)}`);
       return;
     }
   }
 
-  /** Of a collection that only grew, and that one request let expire, nothing from before is there. */
+  /** Checks that a grow-only collection with a single PEXPIRE keeps no element from before its expiry. */
   #judgeExpired(reads: readonly OpRecord[]): void {
     const changes = this.#ops.filter((op) => mayHaveTaken(op) && op.collection!.deed !== 'read');
     const [expiry, ...more] = changes.filter((op) => !isAdd(op) && !isAgain(op));
     if (expiry?.collection?.deed !== 'expire' || more.length > 0 || expiry.told?.count !== 1) return;
-    // What a flush ended takes its time with it: the next collection lasts.
+    // A flush also deletes the TTL, so a collection created after it does not expire.
     const isFlushed = ({ kind, returnOrder }: OpRecord): boolean =>
       kind === 'flush' && returnOrder > expiry.invokeOrder;
     if (this.#run.history.some(isFlushed)) return;
     const { expireAt } = expiry;
-    // The time that is left begins when the command is carried out, at the latest when it is answered.
+    // The TTL starts when the command executes, at the latest when it is answered.
     const latest = expireAt + (expiry.returnedAt - expiry.invokedAt) / 1000;
     const isBefore = ({ outcome, returnOrder, returnedAt }: OpRecord): boolean =>
       outcome === 'ok' &&
@@ -296,7 +309,7 @@ class Judge {
         const source = this.#op(id)!;
         if (!this.#addersOf(id).every(isBefore)) continue;
         this.#find(
-          `${opText(read)} (${read.phase}) found the element of ${opText(source)}, which expired with all others`,
+          `${opText(read)} (${read.phase}) found the element of ${opText(source)}, although the collection had expired`,
         );
         return;
       }
@@ -320,13 +333,16 @@ class Judge {
         const adders = this.#addersOf(id);
         if (adders.length > 0 && adders.every((op) => op.outcome === 'ok' && op.returnOrder < lastFlush))
           this.#find(
-            `${opText(read)} (${read.phase}) found #${id}, which was added before a flush that answered ok`,
+            `${opText(read)} (${read.phase}) found #${id}, which was added before a successful flush`,
           );
       }
     }
   }
 
-  /** What is read at rest is read again after every process was killed, but for what expires or arrives late. */
+  /**
+   * Checks that the final reads return the same after all processes are killed, except for expiry and late
+   * writes.
+   */
   #judgeStays(reads: readonly OpRecord[]): void {
     const before = reads.find(({ phase }) => phase === 'repair')?.told?.before;
     const after = reads.find(({ phase }) => phase === 'restart')?.told?.before;
@@ -342,11 +358,14 @@ class Judge {
     );
     if (gone.length + come.length === 0) return;
     this.#find(
-      `${familyOf(this.#ops[0]!.key)} read as ${elementsText(before)}; after every process was killed and started again, as ${elementsText(after)}`,
+      `${familyOf(this.#ops[0]!.key)} read as ${elementsText(before)}; after all processes were restarted, as ${elementsText(after)}`,
     );
   }
 
-  /** Nobody acknowledges what they are given, so at the end a group has been given, and waits for, all that is there. */
+  /**
+   * Checks that the consumer group received every remaining entry. Clients never acknowledge entries, so all
+   * of them stay pending.
+   */
   #judgeGroup(reads: readonly OpRecord[]): void {
     const drain = this.#ops.find(({ phase, outcome }) => phase === 'drain' && outcome === 'ok');
     const left = reads.find(({ phase }) => phase === 'repair')?.told?.before ?? [];
@@ -355,6 +374,6 @@ class Judge {
     const missed = left.filter(({ id }) => !given.has(id));
     const isExpiring = this.#ops.some((op) => mayHaveTaken(op) && op.collection!.deed === 'expire');
     if (missed.length === 0 || isExpiring) return;
-    this.#find(`the group was never given ${elementsText(missed)} of ${elementsText(left)}`);
+    this.#find(`the consumer group never received ${elementsText(missed)} of ${elementsText(left)}`);
   }
 }

@@ -1,8 +1,7 @@
 /**
- * P3: after healing all replicas of a key become equal: without anybody reading it, within the bound of
- * `sim/recovery.ts`, by handoff and anti-entropy; and certainly once it was read at R=N. A row that a flush
- * declared dead, or whose death was settled by a tombstone horizon, counts as none. The floor of the last
- * flush is the same everywhere.
+ * P3: after healing, all replicas of a key converge. Hinted handoff and anti-entropy must achieve this
+ * without reads, within the time limit of `sim/recovery.ts`, and a read at R=N always does. A row that was
+ * flushed, or that died before the tombstone horizon, counts as missing. All nodes have the same flush mark.
  */
 
 import { compareStamps } from '../../src/rows/row.ts';
@@ -18,15 +17,15 @@ export function judgeConvergence(run: RunRecord): Finding[] {
     for (const state of states) {
       const difference = differenceOf(state, run.floor, expiredBy(run.plan, run.scannedAtMs), damageAside);
       if (difference === undefined) continue;
-      findings.push({ oracle: 'P3', text: `after healing ${when} the replicas differ of ${difference}` });
+      findings.push({ oracle: 'P3', text: `after healing ${when} the replicas differ for ${difference}` });
     }
   };
   if (isMadeEqual(run.plan)) judge(run.recovered, true, 'and before any read');
   judge(run.afterRepair, false, 'and a read at R=N');
-  // Heartbeats spread the floor, so at rest every disk holds the same one.
+  // Heartbeats propagate the flush mark, so every disk eventually holds the same one.
   if (run.floors.some(({ floor }) => compareStamps(floor, run.floor) !== 0)) {
     const held = run.floors.map(({ node, floor }) => `${node} ${stampText(floor)}`);
-    findings.push({ oracle: 'P3', text: `the floors of the last flush differ at rest: ${held.join(', ')}` });
+    findings.push({ oracle: 'P3', text: `flush marks differ after recovery: ${held.join(', ')}` });
   }
   return findings;
 }

@@ -1,7 +1,7 @@
 /**
- * P4: what was deleted stays deleted, and what expired stays away. Once a delete was acknowledged nobody
- * reads an older value after recovery, and no replica holds one alive; also when the tombstone has been
- * collected meanwhile: the witness has not forgotten it.
+ * P4: deleted and expired values never return. After an acknowledged delete and recovery, no read returns an
+ * older value and no replica holds one live. The witness remembers tombstones, so this is checked even after
+ * they are collected.
  */
 
 import { compareRowStamp, compareStamps, isRowLive, rowStamp, type Stamp } from '../../src/rows/row.ts';
@@ -16,14 +16,14 @@ interface Death {
 }
 
 export function judgeDeleted(run: RunRecord): Finding[] {
-  // Under policy `siblings` no stamp is the greatest: see `siblings.ts`.
+  // Timestamps do not order writes under policy `siblings`; see `siblings.ts`.
   if (run.plan.siblings !== undefined) return [];
   const deaths = deathsOf(run);
   run.coverage.count('deleted', true, deaths.size);
   const findings: Finding[] = judgeTaken(run);
   const converged = isMadeEqual(run.plan);
   if (converged || run.plan.r + run.plan.w > run.plan.n) findings.push(...judgeReads(run, deaths));
-  // A read at R=N has repaired everything, whatever anti-entropy did.
+  // A read at R=N repairs all replicas, with or without anti-entropy.
   for (const state of [...(converged ? run.recovered : []), ...run.afterRepair]) {
     const death = state.kind !== 'register' ? undefined : deaths.get(state.key);
     if (death === undefined) continue;
@@ -33,15 +33,15 @@ export function judgeDeleted(run: RunRecord): Finding[] {
       findings.push({
         oracle: 'P4',
         text:
-          `${opText(death.op)} was acknowledged with stamp ${stampText(death.stamp)}, and after recovery ` +
-          `${node} holds an older value alive, stamp ${stampText(rowStamp(row))}`,
+          `${opText(death.op)} was acknowledged with timestamp ${stampText(death.stamp)}, but after recovery ` +
+          `${node} holds an older live value, timestamp ${stampText(rowStamp(row))}`,
       });
     }
   }
   return findings;
 }
 
-/** The value that an acknowledged GETDEL returned is not read after recovery at R=N. */
+/** Checks that no read at R=N after recovery returns a value that an acknowledged GETDEL returned. */
 function judgeTaken({ history }: RunRecord): Finding[] {
   const takers = new Map(
     history.flatMap((op) => (op.kind === 'del' && op.seen > 0 ? [[op.seen, op] as const] : [])),
@@ -57,7 +57,7 @@ function judgeTaken({ history }: RunRecord): Finding[] {
   });
 }
 
-/** The greatest acknowledged delete, or row that expires, of each key. */
+/** Returns each key's latest acknowledged delete or expiring write. */
 function deathsOf(run: RunRecord): Map<number, Death> {
   const deaths = new Map<number, Death>();
   for (const op of run.history) {
@@ -80,8 +80,8 @@ function judgeReads(run: RunRecord, deaths: ReadonlyMap<number, Death>): Finding
     findings.push({
       oracle: 'P4',
       text:
-        `${opText(death.op)} was acknowledged with stamp ${stampText(death.stamp)}, and after recovery ` +
-        `${opText(read)} read an older value, that of #${read.seen}, stamp ${stampText(seenStamp)}`,
+        `${opText(death.op)} was acknowledged with timestamp ${stampText(death.stamp)}, but after recovery ` +
+        `${opText(read)} read an older value, that of #${read.seen}, timestamp ${stampText(seenStamp)}`,
     });
   }
   return findings;

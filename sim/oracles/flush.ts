@@ -1,6 +1,6 @@
 /**
- * A flush that answered ok is for ever: no value whose write had been acknowledged before the flush
- * was sent is visible at the end, whatever arrived late.
+ * A successful flush is final: no write that was acknowledged before the flush was sent is visible at the
+ * end, even if a copy arrives late.
  */
 
 import {
@@ -16,7 +16,7 @@ import { idOf } from '../history.ts';
 import { type Finding, opText, type RunRecord } from './oracle.ts';
 
 export function judgeFlush(run: RunRecord): Finding[] {
-  // Under policy `siblings` no stamp is the greatest: see `siblings.ts`.
+  // Timestamps do not order writes under policy `siblings`; see `siblings.ts`.
   if (run.plan.siblings !== undefined) return [];
   if (hasWildClocks(run.plan)) return [];
   const flushes = run.history.filter((op) => op.kind === 'flush' && op.outcome === 'ok');
@@ -32,7 +32,7 @@ export function judgeFlush(run: RunRecord): Finding[] {
       if (op === undefined || op.outcome !== 'ok' || op.returnOrder > last) continue;
       findings.push({
         oracle: 'flush',
-        text: `${opText(op)} was acknowledged before a flush that answered ok, and ${node} still holds it alive`,
+        text: `${opText(op)} was acknowledged before a successful flush, but ${node} still holds it as a live row`,
       });
     }
   }
@@ -42,15 +42,15 @@ export function judgeFlush(run: RunRecord): Finding[] {
     if (op === undefined || op.outcome !== 'ok' || op.returnOrder > last) continue;
     findings.push({
       oracle: 'flush',
-      text: `${opText(op)} was acknowledged before a flush that answered ok, and ${opText(read)} after healing read it`,
+      text: `${opText(op)} was acknowledged before a successful flush, but ${opText(read)} after healing read it`,
     });
   }
   return [...findings, ...judgeLaterWrites(run)];
 }
 
 /**
- * Under a linearizable policy a write sent after a flush was answered is stamped above it. (Elsewhere
- * clocks decide, and a node that has not heard of the flush may stamp a write below it.)
+ * Checks that under a linearizable policy, a write sent after a flush returned has a greater timestamp than
+ * the flush. Under other policies, a node that missed the flush may assign a lower one.
  */
 function judgeLaterWrites(run: RunRecord): Finding[] {
   const { plan, witness } = run;
@@ -58,7 +58,7 @@ function judgeLaterWrites(run: RunRecord): Finding[] {
   const findings: Finding[] = [];
   for (const flush of run.history) {
     if (flush.kind !== 'flush' || flush.outcome !== 'ok') continue;
-    // Its floor is one of those first stored while it was under way: not below the least.
+    // The flush's mark was first stored while it was in flight, so the lowest such mark is a lower bound.
     const floors = witness.floors.filter(({ at }) => at >= flush.invokedAt && at <= flush.returnedAt);
     const least = floors.reduce<Stamp | undefined>(
       (a, { stamp }) => (a === undefined || compareStamps(stamp, a) < 0 ? stamp : a),
@@ -71,7 +71,7 @@ function judgeLaterWrites(run: RunRecord): Finding[] {
       if (stamp === undefined || compareStamps(stamp, least) > 0) continue;
       findings.push({
         oracle: 'flush',
-        text: `${opText(op)} was sent after ${opText(flush)} had answered, and is stamped below it`,
+        text: `${opText(op)} was sent after ${opText(flush)} had returned, but has a lower timestamp`,
       });
     }
   }

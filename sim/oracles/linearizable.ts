@@ -1,30 +1,26 @@
 /**
- * P6: under a strict policy with R+W>N each key is a linearizable register, updates included.
+ * P6: under a strict quorum with R+W>N, each key is a linearizable register, including read-modify-write
+ * operations.
  *
- * Gibbons and Korach ("Testing shared memories", 1997): when every write has its own value, the reads
- * of a value and its write form a cluster, and a cluster is a zone on the time line: from the first
- * return in it to the last invocation. If the return comes first the value must have been current
- * throughout (a *forward* zone); else it may have been current for a moment anywhere between (a
- * *backward* zone). The history is linearizable exactly if no read ends before its write begins, no
- * two forward zones overlap, and no backward zone lies within a forward one. Sorting decides that:
- * O(n log n), and exact.
+ * The first checker follows Gibbons and Korach ("Testing shared memories", 1997). If every write has a unique
+ * value, a write and its reads form a cluster. The cluster's *zone* is the interval between its first return
+ * and its last invocation. If the return comes first, the value must have been current throughout (a
+ * *forward* zone). Otherwise it was current at some instant in the interval (a *backward* zone). The history
+ * is linearizable if and only if no read ends before its write begins, no two forward zones overlap, and no
+ * backward zone lies within a forward one. Sorting decides this in O(n log n).
  *
- * A write whose outcome is unknown may take effect at any later time: if its value was read it is a
- * write that never returned, else it is left out. A write that failed must never be read. The value
- * "nothing" was written before the beginning.
+ * The second checker is the search in `sim/linearizability/`. Where both apply they must agree, and a
+ * disagreement is a finding. Only the search can check keys with deletes, because all deletes write the same
+ * value. A key that the search cannot decide fails.
  *
- * Beside the zones stands the search of `sim/linearizability/`, which decides the same question by other
- * means. Both judge every key, and must agree: where they do not, one of the judges is wrong, and that
- * is a finding like any other. Keys with deletes only the search can judge, since deletes are writes of
- * one value, nothing. A key that the search cannot decide has not passed.
- *
- * A value expires by the clock of the node that reads it. So a read that finds nothing is left out if a value with a time to live
- * may have been current and expired then, and no value may be read long after its time.
- *
- * Keys that the search would take too long for are skipped, and counted (`coverage.ts`).
- *
- * A flush that was answered is a delete of each key. One whose outcome is unknown may take effect in part: of such a run only what
- * was over before it is judged.
+ * - A write of unknown outcome may take effect at any later time. If its value was read, it counts as a write
+ *   that never returned; otherwise it is omitted. A failed write must never be read. The initial value is
+ *   nil.
+ * - A value expires by the clock of the node that reads it. A nil read is therefore omitted if an expired
+ *   value may have been current, and no value may be read long after its expiry.
+ * - A successful flush deletes every key. A flush of unknown outcome may take effect partly, so only the
+ *   history before it is checked.
+ * - Keys that would take too long to search are skipped and counted (`coverage.ts`).
  */
 
 import { familyOf } from '../collection-plan.ts';
@@ -38,12 +34,12 @@ import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search
 import { isJudgedAsRegisters } from '../plan.ts';
 import { CLOCK_DOUBT_MS, type Finding, mayHaveApplied, opText, type RunRecord, wallOf } from './oracle.ts';
 
-/** A request on a register. `value` is unique among writes; 0 is what was there at the beginning. */
+/** A register operation. `value` is unique among writes; 0 is the initial value. */
 export interface RegisterOp {
   readonly write: boolean;
   readonly value: number;
   readonly invoke: number;
-  /** Infinity for one that never returned. */
+  /** Infinity if the operation never returned. */
   readonly return: number;
 }
 
@@ -62,7 +58,7 @@ interface Zone {
   readonly to: number;
 }
 
-/** The reason why a history of one register is not linearizable, or undefined if it is. */
+/** Returns the reason why a register's history is not linearizable, or undefined if it is. */
 export function registerFault(ops: readonly RegisterOp[]): string | undefined {
   const clusters = new Map<number, Cluster>();
   const initial: RegisterOp = {
@@ -119,7 +115,7 @@ function zonesFault(forward: Zone[], backward: readonly Zone[]): string | undefi
   return undefined;
 }
 
-/** The forward zone that begins last, not after `time`. */
+/** Returns the last forward zone that begins at or before `time`. */
 function lastAtOrBefore(zones: readonly Zone[], time: number): Zone | undefined {
   let low = 0;
   let high = zones.length;
@@ -131,7 +127,7 @@ function lastAtOrBefore(zones: readonly Zone[], time: number): Zone | undefined 
   return zones[low - 1];
 }
 
-/** The history of one key as a register; undefined for a request that says nothing. */
+/** Converts a request to a register operation; undefined if it constrains nothing. */
 function asRegisterOp(op: OpRecord): RegisterOp | undefined {
   if (op.kind === 'read') {
     if (op.outcome !== 'ok') return undefined;
@@ -142,7 +138,10 @@ function asRegisterOp(op: OpRecord): RegisterOp | undefined {
   return { write: true, value: op.id, invoke: op.invokeOrder, return: end };
 }
 
-/** A flush has no key, a touch changes no value, and sessions and final sums have oracles of their own. */
+/**
+ * Kinds that are not checked per key: a flush has no key, a touch changes no value, and sessions and final
+ * sums have their own oracles.
+ */
 const otherKinds: ReadonlySet<string> = new Set(['flush', 'touch', 'sum', 'open', 'renew', 'check']);
 const isJudgedHere = ({ kind }: OpRecord): boolean => !otherKinds.has(kind);
 
@@ -179,7 +178,7 @@ export function judgeLinearizable(run: RunRecord): Finding[] {
   return findings;
 }
 
-/** The history as it stood when the first flush was asked for whose outcome is not known. */
+/** Returns the history as it stood when the first flush of unknown outcome was sent. */
 export function beforeUnknownFlush(history: readonly OpRecord[]): readonly OpRecord[] {
   const end = history.find(({ kind, outcome }) => kind === 'flush' && isOpen(outcome))?.invokeOrder;
   if (end === undefined) return history;
@@ -194,7 +193,9 @@ function timed<A>({ invokeOrder, returnOrder, outcome }: OpRecord, action: A): O
   return { invoke: invokeOrder, return: outcome === 'ok' ? returnOrder : Number.POSITIVE_INFINITY, action };
 }
 
-/** Strings between flushes and deletes, where some look before they write: only the search can judge them. */
+/**
+ * Checks a key that mixes read-modify-write operations with flushes or deletes, which only the search can do.
+ */
 function judgeUpdates(
   run: RunRecord,
   name: string,
@@ -203,7 +204,7 @@ function judgeUpdates(
 ): Verdict {
   if (ops.filter(({ kind, outcome }) => kind !== 'read' && isOpen(outcome)).length > unknownMax)
     return undefined;
-  // Values that nobody read are all the same to the others: so the search need not try their orders.
+  // Values that were never read are interchangeable, so the search need not try their orders.
   const read = new Set(ops.filter(({ kind }) => kind === 'read').map(({ seen }) => seen));
   const actions = [...ops, ...flushes].flatMap((op): Operation<UpdateAction>[] => {
     const { kind, outcome, reply, id } = op;
@@ -223,7 +224,10 @@ function judgeUpdates(
   return verdict.verdict === 'unknown' ? undefined : findingsOf(name, verdict);
 }
 
-/** Conditional writes among deletes, or in the burst on twins, can have too many orders to try: the search stops early, and skips the key. */
+/**
+ * Conditional writes among deletes, or in a burst on twins, can have too many orders. The search then stops
+ * early and skips the key.
+ */
 const limitsOfBursts = { ...SEARCH_LIMITS_DEFAULT, configurationsMax: 50_000 };
 
 function findingsOf(name: string, { verdict, text }: KeyVerdict<string>): Finding[] {
@@ -232,73 +236,80 @@ function findingsOf(name: string, { verdict, text }: KeyVerdict<string>): Findin
 }
 
 /**
- * The reason why increments by one of a counter that began at nothing are not linearizable, or undefined if they are.
+ * Returns the reason why the increments of a counter that started at 0 are not linearizable, or undefined if
+ * they are.
  *
- * Each reply has its place in the order, and a place without a reply is for an increment whose outcome is unknown. Nobody may
- * have been answered before somebody with a lower place asked; and of those without an answer enough must have asked in time for
- * the places they fill.
+ * Each reply fixes its increment's position in the order, and gaps belong to increments of unknown outcome.
+ * No increment may return before one with a lower position was invoked, and enough unknown increments must
+ * have been invoked in time to fill the gaps.
  */
 export function counterFault(ops: readonly OpRecord[]): string | undefined {
   const answered = ops.filter(({ outcome }) => outcome === 'ok').sort((a, b) => a.reply - b.reply);
   const open = ops.filter(({ outcome }) => outcome === 'unknown' || outcome === 'pending');
   const asked = open.map(({ invokeOrder }) => invokeOrder).sort((a, b) => a - b);
-  // From the last place to the first: by when an increment of that place must have been asked for.
+  // From the last position to the first, compute the latest possible invocation time.
   let latest = Number.POSITIVE_INFINITY;
   const latestAt = answered.map(() => 0);
   for (let at = answered.length - 1; at >= 0; at--) {
     const op = answered[at]!;
     if (op.invokeOrder > latest)
-      return `${opText(op)} was answered ${op.reply}, and a later sum was told before it began`;
+      return `${opText(op)} returned ${op.reply}, but a greater sum was returned before it was sent`;
     latest = Math.min(latest, op.returnOrder);
     latestAt[at] = latest;
   }
   let filled = 0;
   let sum = 0;
   for (const [at, op] of answered.entries()) {
-    if (op.reply === sum) return `${opText(op)} was answered ${op.reply}, as was another`;
+    if (op.reply === sum) return `${opText(op)} returned ${op.reply}, as did another increment`;
     filled += op.reply - sum - 1;
     sum = op.reply;
     if (filled > 0 && !((asked[filled - 1] ?? Number.POSITIVE_INFINITY) < latestAt[at]!))
-      return `${opText(op)} was answered ${op.reply}, and too few increments had been asked for`;
+      return `${opText(op)} returned ${op.reply}, but too few increments had been sent`;
   }
   return undefined;
 }
 
-/** A request that sets a register if nothing is there. */
+/** A SETNX on a register. */
 export interface RegisterTry extends RegisterOp {
-  /** Whether it did; undefined if nobody was told. */
+  /** Whether it set the value; undefined if the outcome is unknown. */
   readonly isSet: boolean | undefined;
 }
 
 /**
- * The reason why a register that some set only if nothing is there is not linearizable, or undefined if it is.
+ * Returns the reason why a register with SETNX operations is not linearizable, or undefined if it is.
  *
- * Nothing takes values away, so whoever found nothing was the first to write. That may as well have been as early as it could: when the
- * first writer and all who read nothing had asked. Everything else came later, and is a register again.
+ * There are no deletes, so a successful SETNX is the first write. The first write can be linearized as early
+ * as possible: once it and all nil reads were invoked. The rest of the history follows it, and is an ordinary
+ * register.
  */
 export function triesFault(ops: readonly RegisterOp[], tries: readonly RegisterTry[]): string | undefined {
   const set = tries.filter(({ isSet }) => isSet === true);
-  if (set.length > 1) return `values ${set[0]!.value} and ${set[1]!.value} were both set where nothing was`;
+  if (set.length > 1)
+    return `values ${set[0]!.value} and ${set[1]!.value} were both set by a successful SETNX`;
   const refused = tries.filter(({ isSet }) => isSet === false);
   const seen = ops.filter(({ value }) => value !== 0);
   const nothingUntil = Math.max(...ops.filter(({ value }) => value === 0).map(({ invoke }) => invoke));
   const firstIs = (first: RegisterOp): string | undefined => {
     const at = Math.max(first.invoke, nothingUntil);
     const early = [first, ...seen, ...refused].find((op) => op.return < at);
-    if (early !== undefined) return `value ${early.value} was there before value ${first.value}, the first`;
+    if (early !== undefined)
+      return `value ${early.value} was observed before the first write, value ${first.value}`;
     const later = seen
       .filter((op) => op !== first)
       .map((op) => ({ ...op, invoke: Math.max(op.invoke, at + 0.5) }));
     return registerFault([{ ...first, write: true, invoke: at, return: at + 0.25 }, ...later]);
   };
   if (set.length === 1) return firstIs(set[0]!);
-  let fault = refused.length > 0 ? `value ${refused[0]!.value} was refused by nothing` : registerFault(ops);
+  let fault =
+    refused.length > 0
+      ? `SETNX of value ${refused[0]!.value} was rejected although the key was missing`
+      : registerFault(ops);
   const mayBeFirst = [...seen.filter(({ write }) => write), ...tries.filter((one) => !refused.includes(one))];
   for (const first of mayBeFirst) fault = fault && firstIs(first);
   return fault;
 }
 
-/** Sets of what is not there look before they write. */
+/** Checks a register with SETNX operations and no deletes. */
 function judgeTries(name: string, ops: readonly OpRecord[]): Finding[] {
   const tries = ops
     .filter(({ kind, outcome }) => kind === 'setnx' && outcome !== 'fail' && outcome !== 'none')
@@ -317,10 +328,15 @@ function judgeTries(name: string, ops: readonly OpRecord[]): Finding[] {
   return fault === undefined ? [] : [{ oracle: 'P6', text: `${name} is not linearizable: ${fault}` }];
 }
 
-/** With more requests of unknown outcome the search for an order takes too long, where some look before they write. */
+/**
+ * With more unknown outcomes than this, searching a history with read-modify-write operations takes too long.
+ */
 const unknownMax = 8;
 
-/** Collections of which it is known what was drawn from them, and whose requests of unknown outcome are few. */
+/**
+ * Checks a collection. Skips it if it expires, has many unknown outcomes, or is a set with a pop of unknown
+ * outcome.
+ */
 function judgeCollection(name: string, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Verdict {
   const open = ops.filter(({ outcome }) => outcome === 'unknown');
   const family = familyOf(ops[0]!.key);
@@ -365,7 +381,7 @@ function judgeKeyOfRun(
 
 const isDelete = ({ kind }: OpRecord): boolean => kind === 'delete' || kind === 'del';
 
-/** Returns true for a read that found nothing while a value with a time to live may have been current and expired. */
+/** Returns true for a nil read at a time when an expired value may have been current. */
 function mayHaveFoundExpired(run: RunRecord, ops: readonly OpRecord[], read: OpRecord): boolean {
   if (read.kind !== 'read' || read.outcome !== 'ok' || read.seen !== 0) return false;
   const before = ops.filter(
@@ -385,7 +401,10 @@ function mayHaveFoundExpired(run: RunRecord, ops: readonly OpRecord[], read: OpR
   );
 }
 
-/** No value is read long after its time. The time to live starts when the command runs, at the latest when it is answered. */
+/**
+ * Checks that no value is read long after its expiry. The TTL starts when the command executes, at the latest
+ * when it is answered.
+ */
 function judgeExpiredReads(run: RunRecord, ops: readonly OpRecord[]): Finding[] {
   if (hasWildClocks(run.plan)) return [];
   return ops.flatMap((read) => {
@@ -397,7 +416,7 @@ function judgeExpiredReads(run: RunRecord, ops: readonly OpRecord[]): Finding[] 
   });
 }
 
-/** A token is a register that holds its place, and RENAME is a compare-and-set. */
+/** Checks a token as a register that holds its location, with RENAME as a compare-and-set. */
 function judgeToken(name: string, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Verdict {
   const actions = [...ops, ...flushes].filter(mayHaveApplied).flatMap((op): Operation<UpdateAction>[] => {
     const isTold = op.outcome === 'ok';
@@ -416,7 +435,7 @@ function judgeRegister(run: RunRecord, ops: readonly OpRecord[], flushes: readon
   const { verdict, text } = judgeKey(key, REGISTER, actions, undefined, placeText);
   const finding = (words: string): Finding => ({ oracle: 'P6', text: words });
   if (verdict === 'unknown') return [finding(`key${key} is ${text}`)];
-  // Deletes all write the same, nothing: the zones cannot tell them apart.
+  // All deletes write the same value, so the zone checker does not apply.
   if (flushes.length > 0 || ops.some(isDelete)) {
     return verdict === 'violated' ? [finding(`key${key} is not linearizable: ${text}`)] : [];
   }
@@ -424,13 +443,13 @@ function judgeRegister(run: RunRecord, ops: readonly OpRecord[], flushes: readon
   if ((fault !== undefined) !== (verdict === 'violated')) {
     const zones = fault ?? 'linearizable';
     return [
-      finding(`the judges of key${key} disagree: zones say ${zones}; the search says ${verdict}\n${text}`),
+      finding(`the checkers disagree on key${key}: zones say ${zones}; the search says ${verdict}\n${text}`),
     ];
   }
   return fault === undefined ? [] : [finding(`${faultText(run, key, fault)}\n${text}`)];
 }
 
-/** The same for the search, which knows deletes. */
+/** Like `asRegisterOp`, but for the search, which also supports deletes. */
 function asOperation(op: OpRecord): Operation<RegisterAction> | undefined {
   if (isDelete(op) || op.kind === 'flush')
     return op.outcome === 'fail' || op.outcome === 'none' ? undefined : timed(op, { kind: 'delete' });
@@ -441,12 +460,12 @@ function asOperation(op: OpRecord): Operation<RegisterAction> | undefined {
   return { invoke, return: end, action: { kind: write ? 'write' : 'read', value: held } };
 }
 
-/** Times are places among all invocations and returns. */
+/** Formats a time, which is a position in the order of all invocations and returns. */
 function placeText(place: number): string {
-  return `place ${place}`;
+  return `position ${place}`;
 }
 
-/** The fault, and the requests on the values it names. */
+/** Describes a violation and lists the requests on the values that it names. */
 function faultText(run: RunRecord, key: number, fault: string): string {
   const values = [...fault.matchAll(/\d+/g)].map((match) => Number(match[0]));
   const lines = run.history

@@ -1,6 +1,6 @@
 /**
- * A scan of the whole cluster lists each live key once and nothing else, and `count` agrees with it.
- * Judged at rest, when all replicas are equal. Keys about to expire may be listed or not.
+ * A scan of the whole cluster lists exactly the live keys, and `count` agrees with it. This is checked when
+ * the cluster is idle and all replicas are equal. Keys that are about to expire are skipped.
  */
 
 import { rowKeyElement } from '../../src/rows/key.ts';
@@ -10,11 +10,11 @@ import { hasWildClocks } from '../faults.ts';
 import { hasTwins, twinOf } from '../keys.ts';
 import type { Finding, KeyState, RunRecord } from './oracle.ts';
 
-/** Clocks differ by less than this, milliseconds. */
+/** Upper bound on clock differences, in milliseconds. */
 const doubtMs = 1500;
 
 export function judgeListing(run: RunRecord): Finding[] {
-  // The first row of a key tells whether the key is there.
+  // A key's head row determines whether the key exists.
   const heads = run.afterRepair.filter(({ rowKey }) => rowKeyElement(rowKey) === '');
   if (run.scanned === undefined || run.counted === undefined) {
     run.coverage.count('listing', false, heads.length);
@@ -38,23 +38,23 @@ export function judgeListing(run: RunRecord): Finding[] {
     }
     if (live) certain++;
     if (kind === 'counter' && hasTwins(run.plan) && live !== run.scanned.has(twinOf(name))) {
-      findings.push({ oracle: 'listing', text: `of ${name} and its twin only one is there` });
+      findings.push({ oracle: 'listing', text: `only one of ${name} and its twin exists` });
     }
     if (live === run.scanned.has(name)) continue;
     findings.push({
       oracle: 'listing',
-      text: live ? `${name} is alive and a scan did not list it` : `${name} is dead and a scan listed it`,
+      text: live ? `${name} is live but a scan did not list it` : `${name} is dead but a scan listed it`,
     });
   }
   run.coverage.count('listing', true, heads.length - doubtful);
   run.coverage.count('listing', false, doubtful);
   if (run.counted < certain || run.counted > certain + doubtful) {
-    findings.push({ oracle: 'listing', text: `count gave ${run.counted} keys and ${certain} are alive` });
+    findings.push({ oracle: 'listing', text: `count returned ${run.counted} but ${certain} keys are live` });
   }
   return findings;
 }
 
-/** Whether a reader is shown something. */
+/** Returns true if a read of the row would return a value. */
 function isShown(row: Row | undefined, { scannedAtMs, floor }: RunRecord): boolean {
   if (!isRowLive(row, scannedAtMs)) return false;
   return !isSiblingsRow(row) || liveVersions(row, scannedAtMs, floor).length > 0;

@@ -1,6 +1,6 @@
 /**
- * What an oracle is: a judge of one promise. It is given a finished run and says what contradicts the
- * promise, in plain words. It knows nothing of how nodes work beyond what rows and stamps are.
+ * An oracle checks one guarantee. It takes a finished run and returns the violations as messages. It knows
+ * the format of rows and timestamps, but nothing else about how nodes work.
  */
 
 import type { Stamp } from '../../src/rows/row.ts';
@@ -14,7 +14,7 @@ import type { Plan } from '../plan.ts';
 import type { Micros } from '../schedule.ts';
 import type { ExpiryEvent } from '../subscriber.ts';
 
-/** A contradiction to a promise. */
+/** A violation of a guarantee. */
 export interface Finding {
   /** The oracle that found it: `P1`, `P2`, …, `bounds`, `machine`. */
   readonly oracle: string;
@@ -30,54 +30,56 @@ export interface RunRecord {
   readonly witness: Witness;
   /** The `expired` events that the subscriber received. */
   readonly expiryEvents: readonly ExpiryEvent[];
-  /** Where oracles count the keys that they judge and skip. */
+  /** Counts the keys that the oracles check and skip. */
   readonly coverage: Coverage;
-  /** When faults ended and healing began, and what was on the disks then. */
+  /** When the fault phase ended, and the state of the disks at that time. */
   readonly chaosEndedAt: Micros;
   readonly chaosEnded: readonly KeyState[];
-  /** The healed core came to rest; nobody has read anything yet. */
+  /** The state after recovery, before the verification reads. */
   readonly recovered: readonly KeyState[];
-  /** After reads at R, before reads that repair everything. */
+  /** The state after the reads at R, before those at R=N. */
   readonly beforeRepair: readonly KeyState[];
-  /** After every key was read at R=N. */
+  /** The state after every key was read at R=N. */
   readonly afterRepair: readonly KeyState[];
-  /** The floor each disk holds at the end, by node. */
+  /** Each node's flush mark at the end. */
   readonly floors: readonly { readonly node: string; readonly floor: Stamp }[];
-  /** Live keys as a scan of the whole cluster listed them, and as `count` counted them. */
+  /** The keys that a cluster-wide scan listed, and the result of `count`. */
   readonly scanned: ReadonlySet<string> | undefined;
   readonly counted: number | undefined;
-  /** Wall time at the scan, milliseconds; clocks differ by less than a second. */
+  /** Wall time of the scan, in milliseconds. Clocks differ by less than a second. */
   readonly scannedAtMs: number;
-  /** Greatest floor stored on any disk at the end. */
+  /** The greatest flush mark on any disk at the end. */
   readonly floor: Stamp;
-  /** Nodes that threw or did not start. */
+  /** Exceptions and failed starts of nodes, and failures of the final probe, scan and count. */
   readonly faults: readonly string[];
-  /** What each node takes for the topology at the end, before the last restart's reads. */
+  /** Each node's view of the topology at the end. */
   readonly topologies: readonly { readonly node: string; readonly topology: Topology }[];
-  /** Rows outside their owners at the end, as sentences. */
+  /** A message for each node that holds orphaned rows at the end. */
   readonly strays: readonly string[];
-  /** Epochs of which two nodes knew different ones, as sentences. */
+  /** A message for each epoch for which two nodes had different topologies. */
   readonly epochsContradicted: readonly string[];
-  /** Requests still in flight at each node at the end, and other leftovers, as sentences. */
+  /** Messages about requests still in flight, incomplete recovery and exceeded limits. */
   readonly leftovers: readonly string[];
 }
 
 export type Oracle = (run: RunRecord) => Finding[];
 
-/** Two clocks, or a clock and the true time, differ by less than this unless the plan has wild clocks, milliseconds. */
+/**
+ * Upper bound on the difference between two clocks, or from true time, in milliseconds. It does not hold in
+ * plans with large clock jumps.
+ */
 export const CLOCK_DOUBT_MS = 500;
 
-/** The true wall time of a moment, milliseconds. */
+/** Converts virtual time to true wall time, in milliseconds. */
 export function wallOf(at: Micros): number {
   return EPOCH_MS + at / 1000;
 }
 
-/** Returns true unless the client was told that nothing was written. */
+/** Returns true unless the reply said that nothing was written. */
 export function mayHaveApplied({ outcome }: OpRecord): boolean {
   return outcome !== 'fail' && outcome !== 'none';
 }
 
-/** A request in words. */
 export function opText(op: OpRecord): string {
   const what = op.collection === undefined ? op.kind : `${op.collection.deed} ${op.collection.name} of`;
   return `#${op.id} (${what} ${keyOf(op.kind, op.key)} at node ${op.node}, ${(op.invokedAt / 1000).toFixed(3)} ms)`;

@@ -1,11 +1,10 @@
 /**
- * Stamps follow what happened: a write sent after another of its key was acknowledged has the greater
- * stamp, however wrong the clocks are.
+ * Timestamps respect real time: a write sent after another write of its key was acknowledged has the greater
+ * timestamp, however wrong the clocks are.
  *
- * It holds where the later write's coordinator must have heard of the earlier one: under a strict policy
- * that learns from a quorum (R+W>N), or where W=N, since every replica then took the earlier row and its
- * clock went above it. (Under a sloppy policy a stand-in may have
- * acknowledged in a replica's place, if there is a node that is none.)
+ * This holds where the later write's coordinator must have seen the earlier one. Under a strict quorum with
+ * R+W>N, it learns the timestamp from a quorum. With W=N, every replica stored the earlier row and advanced
+ * its clock, unless a fallback node acknowledged in a replica's place.
  */
 
 import { compareStamps, type Stamp } from '../../src/rows/row.ts';
@@ -14,7 +13,10 @@ import { type OpRecord, stampText } from '../history.ts';
 import type { Plan } from '../plan.ts';
 import { type Finding, opText, type RunRecord } from './oracle.ts';
 
-/** Whether a later write must have the greater stamp. (A replaced disk has forgotten what it heard.) */
+/**
+ * Returns true if a later write must have the greater timestamp. That excludes plans in which a disk loses
+ * data.
+ */
 export function stampsFollowTime(plan: Plan): boolean {
   const learns = plan.strict && plan.r + plan.w > plan.n;
   const allHear = plan.w === plan.n && plan.churn === undefined && (plan.strict || plan.nodes === plan.n);
@@ -27,7 +29,7 @@ interface Stamped {
 }
 
 export function judgeOrder(run: RunRecord): Finding[] {
-  // Under policy `siblings` no stamp is the greatest: see `siblings.ts`.
+  // Timestamps do not order writes under policy `siblings`; see `siblings.ts`.
   if (run.plan.siblings !== undefined) return [];
   if (!stampsFollowTime(run.plan)) return [];
   const findings: Finding[] = [];
@@ -45,7 +47,7 @@ export function judgeOrder(run: RunRecord): Finding[] {
       }
       if (greatest === undefined || compareStamps(write.stamp, greatest.stamp) > 0) continue;
       const text =
-        `${opText(write.op)} was sent after ${opText(greatest.op)} was acknowledged, and its stamp ` +
+        `${opText(write.op)} was sent after ${opText(greatest.op)} was acknowledged, but its timestamp ` +
         `${stampText(write.stamp)} is not above ${stampText(greatest.stamp)}`;
       findings.push({ oracle: 'order', text });
     }
@@ -53,12 +55,13 @@ export function judgeOrder(run: RunRecord): Finding[] {
   return findings;
 }
 
-/** Writes whose stamp is known, by key, in the order they were sent. */
+/** Returns the writes with known timestamps, by key, in invocation order. */
 function stampedByKey(run: RunRecord): Map<number, Stamped[]> {
   const byKey = new Map<number, Stamped[]>();
   for (const op of run.history) {
     const stamp = run.witness.stamps.get(op.id);
-    // A leader that does not know that it was replaced may stamp low: its record comes to nothing, and it says so or that it cannot tell.
+    // A deposed leader may assign a low timestamp, but its record is never committed and the request does not
+    // succeed.
     if (stamp === undefined || (op.outcome !== 'ok' && !run.witness.merged.has(op.id))) continue;
     const list = byKey.get(op.key);
     if (list === undefined) byKey.set(op.key, [{ op, stamp }]);

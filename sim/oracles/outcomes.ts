@@ -1,6 +1,6 @@
 /**
- * P2: a request that answered `fail` is never visible: no disk stored its value, no read saw it.
- * And no read sees a value nobody sent before it ended.
+ * P2: a request with the outcome `fail` is never visible: no disk stores its value and no read returns it.
+ * Also, no read returns a value that was not sent before the read ended.
  */
 
 import { compareStamps } from '../../src/rows/row.ts';
@@ -19,14 +19,17 @@ export function judgeOutcomes(run: RunRecord): Finding[] {
     } else if (refused(op.outcome) && isAlive(run, op)) {
       findings.push({
         oracle: 'P2',
-        text: `${opText(op)} answered ${op.outcome} (${op.code}) and a disk stored its value`,
+        text: `${opText(op)} returned ${op.outcome} (${op.code}) but a disk stored its value`,
       });
     }
   }
   return findings;
 }
 
-/** Whether a disk stored the value of a write, not just in a redo record that came to nothing, and no flush has killed it. */
+/**
+ * Returns true if a disk stored the write's value as a row (not only in a consensus record), and no flush has
+ * deleted it.
+ */
 function isAlive({ witness, floor }: RunRecord, { id }: OpRecord): boolean {
   if (!witness.merged.has(id)) return false;
   const stamp = witness.stamps.get(id);

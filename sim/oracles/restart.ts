@@ -1,6 +1,6 @@
 /**
- * What was read stays: after every process was killed once more, with nothing under way, a read at
- * R=N finds what the one before found. Whatever was visible must have been durable.
+ * Visible data is durable: after all processes of the idle cluster are killed, a read at R=N returns the same
+ * as before.
  */
 
 import { compareStamps, rowExpireAt, type Stamp } from '../../src/rows/row.ts';
@@ -8,7 +8,7 @@ import { keyOf } from '../keys.ts';
 import type { Finding, RunRecord } from './oracle.ts';
 
 export function judgeRestart(run: RunRecord): Finding[] {
-  // Under policy `siblings` no stamp is the greatest: see `siblings.ts`.
+  // Timestamps do not order writes under policy `siblings`; see `siblings.ts`.
   if (run.plan.siblings !== undefined) return [];
   run.coverage.count('restart', true, run.plan.keys);
   const findings: Finding[] = [];
@@ -22,7 +22,7 @@ export function judgeRestart(run: RunRecord): Finding[] {
     const state = run.afterRepair.find((one) => one.kind === 'register' && one.key === after.key);
     const expires = state?.replicas.some(({ row }) => row !== undefined && rowExpireAt(row) !== 0);
     if (after.seen === 0 && expires) continue;
-    // A write of unknown outcome may arrive, very late, between the two.
+    // A write of unknown outcome may arrive late, between the two reads.
     const late = run.history[after.seen - 1];
     if (
       late !== undefined &&
@@ -33,7 +33,7 @@ export function judgeRestart(run: RunRecord): Finding[] {
     const seen = (id: number) => (id === 0 ? 'nothing' : `the value of #${id}`);
     findings.push({
       oracle: 'restart',
-      text: `${keyOf('read', after.key)} read as ${seen(earlier.seen)}; after every process was killed and started again, as ${seen(after.seen)}`,
+      text: `${keyOf('read', after.key)} read as ${seen(earlier.seen)}; after all processes were restarted, as ${seen(after.seen)}`,
     });
   }
   return findings;

@@ -1,6 +1,7 @@
 /**
- * P1 and P4 for sessions, under every policy: an acknowledged renewal keeps its key alive, and a key that nobody renewed expires.
- * No `expired` event comes before its time, and in a calm run the subscriber receives one for each session that expired.
+ * P1 and P4 for sessions, under every policy: an acknowledged renewal keeps its key alive, and a key that is
+ * not renewed expires. No `expired` event arrives early, and in a fault-free run the subscriber receives one
+ * for each expired session.
  */
 
 import { hasWildClocks } from '../faults.ts';
@@ -10,7 +11,7 @@ import { RENEWAL_GAP_MS } from '../session-plan.ts';
 import { isCalm } from './calm.ts';
 import { CLOCK_DOUBT_MS, type Finding, mayHaveApplied, opText, type RunRecord, wallOf } from './oracle.ts';
 
-/** An `expired` event comes within so long after the time of expiry, milliseconds: docs/coding/publish-subscribe.md. */
+/** Maximum delay of an `expired` event, in milliseconds (docs/coding/publish-subscribe.md). */
 const eventWithinMs = 1000;
 
 export function judgeSessions(run: RunRecord): Finding[] {
@@ -19,7 +20,7 @@ export function judgeSessions(run: RunRecord): Finding[] {
     const open = session.find(({ kind }) => kind === 'open');
     const renewal = session.find(({ kind }) => kind === 'renew');
     const check = session.find(({ phase }) => phase === 'repair');
-    // Nothing is promised of a session that was never opened, or that a flush may have deleted.
+    // There is no guarantee for a session that was never opened, or that a flush may have deleted.
     if (open?.outcome !== 'ok' || run.history.some((op) => op.kind === 'flush' && mayHaveApplied(op)))
       return [];
     const isJudged = check?.outcome === 'ok' && !hasWildClocks(run.plan);
@@ -37,7 +38,7 @@ function judgeSession(
   const key = keyOf(open.kind, open.key);
   const events = run.expiryEvents.filter((event) => event.key === key);
   if (events.some(({ at }) => wallOf(at) < open.expireAt - CLOCK_DOUBT_MS))
-    return [{ oracle: 'events', text: `the subscriber was told that ${key} expired before its time` }];
+    return [{ oracle: 'events', text: `the subscriber was notified that ${key} expired before its time` }];
   if (renewal?.outcome === 'ok' && renewal.reply === 1) {
     // Otherwise a blind renewal may have the lower timestamp.
     const isLater = renewal.invokedAt - open.returnedAt >= RENEWAL_GAP_MS * 1000;
@@ -45,7 +46,7 @@ function judgeSession(
     return [{ oracle: 'P1', text: `${opText(renewal)} was acknowledged, and ${opText(check)} found no key` }];
   }
   if (renewal?.outcome === 'unknown') return [];
-  // The time to live starts when the command runs, at the latest when it is answered.
+  // The TTL starts when the command executes, at the latest when it is answered.
   const expiredForMs =
     wallOf(check.invokedAt - open.returnedAt + open.invokedAt) - open.expireAt - CLOCK_DOUBT_MS;
   if (expiredForMs > 0 && check.reply === 1)
@@ -53,6 +54,6 @@ function judgeSession(
   const isOwed = isCalm(run.plan) && run.plan.churn === undefined && expiredForMs > eventWithinMs;
   if (!isOwed || events.length > 0) return [];
   return [
-    { oracle: 'events', text: `nothing went wrong, and the subscriber was never told that ${key} expired` },
+    { oracle: 'events', text: `in a fault-free run, the subscriber was never notified that ${key} expired` },
   ];
 }

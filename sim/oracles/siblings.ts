@@ -1,17 +1,17 @@
 /**
- * P5: concurrent writes under policy `siblings` are all kept, and only truly concurrent ones are.
+ * P5: under policy `siblings`, all concurrent writes are kept, and only concurrent ones.
  *
- * The oracle draws a graph of the writes from what clients were told alone. Each write has as parents the values its
- * client had been shown with the context it wrote with, and as ancestors theirs too. What has no descendant must be
- * there at the end; what is an ancestor of an acknowledged write must not. Nothing in here knows of dots and vectors;
- * only for what the clock decides (flushes, writes under `last-write-wins`) the witness is asked.
+ * The oracle builds a causal graph from the clients' history alone. A write's parents are the values that its
+ * client read together with the context it wrote with. A write without descendants must be present at the
+ * end, and an ancestor of an acknowledged write must not. The oracle does not use dots or version vectors. It
+ * consults the witness only where timestamps decide: flushes and `last-write-wins` (plain) writes.
  *
- * - *lost*: an acknowledged value is missing that no write which may have taken effect descends from. Judged on all
- *   disks when chaos ends, on the replicas' disks after recovery, and of reads after healing; of strict reads
- *   with R+W>N also during chaos.
- * - *falsely concurrent*: a value is shown although a write was acknowledged that descends from it.
- * - What a flush ended, or a time of expiry, or a later plain write, does not come back.
- * - What was read stays, when every process was killed once more.
+ * - No acknowledged value is lost unless a possibly applied write descends from it. This is checked on all
+ *   disks when the fault phase ends, on the replicas after recovery, and in reads after healing. Strict reads
+ *   with R+W>N are also checked during faults.
+ * - No value is returned if an acknowledged write descends from it (false concurrency).
+ * - A value deleted by a flush, expiry or a later plain write does not return.
+ * - Reads return the same after all processes are killed.
  */
 
 import { versionsOf } from '../../src/causality/version-set.ts';
@@ -24,7 +24,7 @@ import { idOf, type OpRecord } from '../history.ts';
 import { keyOf } from '../keys.ts';
 import { type Finding, opText, type RunRecord } from './oracle.ts';
 
-/** Clocks differ by less than this, milliseconds. */
+/** Upper bound on clock differences, in milliseconds. */
 const doubtMs = 1500;
 
 export function judgeSiblings(run: RunRecord): Finding[] {
@@ -40,14 +40,14 @@ export function judgeSiblings(run: RunRecord): Finding[] {
   ];
 }
 
-/** Whether a request may have changed its key. */
+/** Returns true if a request may have changed its key. */
 function mayHaveTaken(op: OpRecord): boolean {
   if (op.outcome === 'fail' || op.outcome === 'none') return false;
   if (op.kind === 'setnx') return op.outcome !== 'ok' || op.reply === 1;
   return op.kind === 'write' || op.kind === 'delete' || op.kind === 'expire';
 }
 
-/** The writes of a run, and who descends from whom. */
+/** The causal graph of a run's writes. */
 class Family {
   readonly #run: RunRecord;
   readonly #ancestors: Map<number, ReadonlySet<number>> = new Map();
@@ -91,7 +91,7 @@ class Family {
     return all;
   }
 
-  /** Writes that may have taken effect and descend from this one. */
+  /** Returns the possibly applied writes that descend from this one. */
   descendants(id: number): readonly OpRecord[] {
     return this.#descendants.get(id) ?? [];
   }
@@ -100,13 +100,16 @@ class Family {
     return this.#run.witness.stamps.get(op.id);
   }
 
-  /** Whether a plain write, or a flush, may have ended this write by the clock; only what was sent before `order`. */
+  /**
+   * Returns true if a plain write or a flush sent before `order` may have superseded this write by timestamp.
+   */
   mayBeEnded(op: OpRecord, order = Number.POSITIVE_INFINITY): boolean {
     const stamp = this.stamp(op);
     const plain = this.writes(op.key).some((other) => {
       if (!other.plain || other.id === op.id || other.invokeOrder > order) return false;
       const theirs = this.stamp(other);
-      // A plain delete, or what was never stored alone, has a stamp that nobody knows.
+      // The timestamp is unknown for a plain delete, and for a write that was superseded before it was
+      // stored.
       return stamp === undefined || theirs === undefined || compareStamps(theirs, stamp) > 0;
     });
     if (plain) return true;
@@ -115,7 +118,7 @@ class Family {
     return this.#flushes.some((flush) => flush.invokeOrder < order && flush.returnOrder > op.invokeOrder);
   }
 
-  /** Whether it must be there, as far as writes sent before `order` go. */
+  /** Returns true if the write must be present, considering only writes sent before `order`. */
   mustBeThere(op: OpRecord, order = Number.POSITIVE_INFINITY): boolean {
     if (op.outcome !== 'ok' || op.kind === 'delete' || op.kind === 'expire' || !mayHaveTaken(op))
       return false;
@@ -124,7 +127,7 @@ class Family {
   }
 }
 
-/** What contradicts that just these ids are shown of a key. */
+/** Returns the findings if a key holds exactly the values with these ids. */
 function contradictions(
   run: RunRecord,
   family: Family,
@@ -138,7 +141,7 @@ function contradictions(
     if (op.phase !== 'work') continue;
     if (!shown.has(op.id) && family.mustBeThere(op)) {
       find(
-        `${opText(op)} was acknowledged, nobody overwrote it, and it is not ${where}: there is [${[...shown]}]`,
+        `${opText(op)} was acknowledged and never overwritten, but is not ${where}: found [${[...shown]}]`,
       );
     }
   }
@@ -154,14 +157,14 @@ function contradictions(
       find(`${opText(op)} is ${where} although ${opText(over)} had seen it and was acknowledged`);
     }
     if (op.outcome === 'ok' && op.returnOrder < lastFlush) {
-      find(`${opText(op)} is ${where} although it was acknowledged before a flush that answered ok`);
+      find(`${opText(op)} is ${where} although it was acknowledged before a successful flush`);
     }
     const stamp = family.stamp(op);
     const plain = family.writes(key).find((other) => {
       const theirs = other.plain && other.outcome === 'ok' ? family.stamp(other) : undefined;
       return stamp !== undefined && theirs !== undefined && compareStamps(theirs, stamp) > 0;
     });
-    if (plain !== undefined) find(`${opText(op)} is ${where} although ${opText(plain)} ended it`);
+    if (plain !== undefined) find(`${opText(op)} is ${where} although ${opText(plain)} superseded it`);
   }
   return findings;
 }
@@ -180,7 +183,7 @@ function judgeDisks(run: RunRecord, family: Family): Finding[] {
       if (op.returnedAt > run.chaosEndedAt || held.has(op.id) || !family.mustBeThere(op)) continue;
       findings.push({
         oracle: 'P5',
-        text: `${opText(op)} was acknowledged, nobody overwrote it, and it is on no disk when chaos ended`,
+        text: `${opText(op)} was acknowledged and never overwritten, but was on no disk when the fault phase ended`,
       });
     }
   }
@@ -206,7 +209,7 @@ function judgeReads(run: RunRecord, family: Family): Finding[] {
   return run.history.flatMap((read) => {
     if (read.kind !== 'versions' || read.outcome !== 'ok') return [];
     if (read.phase === 'work' || read.phase === 'probe' || read.phase === 'meet') return [];
-    const name = `in what a read of ${keyOf('read', read.key)} by node ${read.node} (#${read.id}, ${read.phase}) was given`;
+    const name = `in the result of a read of ${keyOf('read', read.key)} by node ${read.node} (#${read.id}, ${read.phase})`;
     const findings = contradictions(run, family, read.key, new Set(read.seenAll), name);
     for (const id of read.seenAll) {
       const op = run.history[id - 1];
@@ -218,7 +221,10 @@ function judgeReads(run: RunRecord, family: Family): Finding[] {
   });
 }
 
-/** Strict reads with R+W>N meet every write that was acknowledged before they were sent, in the midst of faults. */
+/**
+ * Checks that even during faults, strict reads with R+W>N see every write that was acknowledged before they
+ * were sent.
+ */
 function judgeStrictReads(run: RunRecord, family: Family): Finding[] {
   const { plan } = run;
   if (!plan.strict || plan.r + plan.w <= plan.n) return [];
@@ -231,7 +237,7 @@ function judgeStrictReads(run: RunRecord, family: Family): Finding[] {
       if (!family.mustBeThere(op, read.returnOrder)) continue;
       findings.push({
         oracle: 'P5',
-        text: `${opText(op)} was acknowledged, nobody overwrote it, and ${opText(read)} was given [${read.seenAll}]`,
+        text: `${opText(op)} was acknowledged and never overwritten, but ${opText(read)} returned [${read.seenAll}]`,
       });
     }
     for (const id of shown) {
@@ -241,14 +247,14 @@ function judgeStrictReads(run: RunRecord, family: Family): Finding[] {
       if (over === undefined) continue;
       findings.push({
         oracle: 'P5',
-        text: `${opText(read)} was given the value of #${id}, which ${opText(over)} had seen and overwritten`,
+        text: `${opText(read)} returned the value of #${id}, which ${opText(over)} had seen and overwritten`,
       });
     }
   }
   return findings;
 }
 
-/** After every process was killed once more the same is read. */
+/** Checks that reads return the same after all processes are killed. */
 function judgeStays(run: RunRecord, family: Family): Finding[] {
   const findings: Finding[] = [];
   const reads = run.history.filter(({ kind }) => kind === 'versions');
@@ -256,7 +262,7 @@ function judgeStays(run: RunRecord, family: Family): Finding[] {
   for (const after of reads) {
     const earlier = before.get(after.key);
     if (after.phase !== 'restart' || after.outcome !== 'ok' || earlier?.outcome !== 'ok') continue;
-    // A write of unknown outcome may arrive, very late, between the two.
+    // A write of unknown outcome may arrive late, between the two reads.
     const late = family.writes(after.key).filter(({ outcome }) => outcome === 'unknown');
     const gone = earlier.seenAll.filter((id) => {
       const isExplained =
@@ -269,7 +275,7 @@ function judgeStays(run: RunRecord, family: Family): Finding[] {
     if (gone.length + come.length === 0) continue;
     findings.push({
       oracle: 'restart',
-      text: `${keyOf('read', after.key)} read as [${earlier.seenAll}]; after every process was killed and started again, as [${after.seenAll}]`,
+      text: `${keyOf('read', after.key)} read as [${earlier.seenAll}]; after all processes were restarted, as [${after.seenAll}]`,
     });
   }
   return findings;

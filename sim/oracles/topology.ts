@@ -1,7 +1,7 @@
 /**
- * The topology at rest: all nodes know one epoch and one table; every partition has N distinct owners (or as many
- * as there are members), in distinct zones wherever there are enough; no row lies outside its owners. And whatever
- * epoch a node ever knew, no two knew different ones of one number: that is looked at when each is adopted.
+ * Checks the final topology. All nodes have the same epoch and table. Every partition has N distinct replicas
+ * (or all members, if there are fewer), in as many zones as possible. No row is orphaned. No two nodes ever
+ * had different topologies for one epoch, which the cluster checks at each tick.
  */
 
 import type { Topology } from '../../src/topology/topology.ts';
@@ -13,7 +13,6 @@ export function judgeTopology(run: RunRecord): Finding[] {
   const first = run.topologies[0];
   if (first === undefined) return [];
   for (const text of run.epochsContradicted) say(text);
-  // With clocks hours apart rows are refused, and a change that moves them waits: P6 and agreement are all that is asked.
   const { topology } = first;
   for (const { node, topology: other } of run.topologies) {
     if (other.epoch !== topology.epoch) {
@@ -22,7 +21,7 @@ export function judgeTopology(run: RunRecord): Finding[] {
       say(`${first.node} and ${node} have different tables of epoch ${topology.epoch}`);
     }
   }
-  if (topology.phase !== 'steady') say(`at rest a change is under way: phase ${topology.phase}`);
+  if (topology.phase !== 'steady') say(`a topology change is still in progress: phase ${topology.phase}`);
   for (const text of run.strays) say(text);
   return [...findings, ...judgePlacement(topology, run.plan.n)];
 }

@@ -1,15 +1,15 @@
 /**
- * P1 for updates: who writes only if nothing is there finds what was acknowledged before it was asked, under any policy whose
- * reads meet every write (R+W>N), whoever coordinated the one and the other.
+ * P1 for updates: under any policy with R+W>N, SETNX sees every write that was acknowledged before it was
+ * sent, regardless of the coordinators.
  *
- * Stand-ins may take a replica's place in a quorum, so it is judged where every node holds every key.
+ * A fallback node may replace a replica in a quorum, so this is checked only if every node holds every key.
  */
 
 import { hasForgetful } from '../faults.ts';
 import type { OpRecord } from '../history.ts';
 import { type Finding, opText, type RunRecord } from './oracle.ts';
 
-/** Kinds that take values away. */
+/** Kinds of request that remove values. */
 const takers: ReadonlySet<string> = new Set(['delete', 'del', 'expire', 'flush']);
 
 export function judgeUpdatesSee({ plan, history }: RunRecord): Finding[] {
@@ -29,13 +29,13 @@ export function judgeUpdatesSee({ plan, history }: RunRecord): Finding[] {
       );
     });
     if (missed === undefined) continue;
-    const text = `${opText(op)} found nothing, and ${opText(missed)} had been acknowledged before`;
+    const text = `${opText(op)} found no key, although ${opText(missed)} had already been acknowledged`;
     findings.push({ oracle: 'P1', text });
   }
   return findings;
 }
 
-/** Whether a request found nothing, and wrote. */
+/** Returns true for a SETNX that set its key. */
 function isFirst({ kind, outcome, reply }: OpRecord): boolean {
   return kind === 'setnx' && outcome === 'ok' && reply === 1;
 }

@@ -12,8 +12,8 @@ describe('planted bugs', () => {
   it('have names of their own, and so have those with plans that reveal them', () => {
     assert.equal(new Set(PLANTED_BUGS.map(({ name }) => name)).size, PLANTED_BUGS.length);
     assert.equal(new Set(HUNTS.map(({ bug }) => bugNamed(bug))).size, HUNTS.length);
-    assert.throws(() => bugNamed('nobody'), /no planted bug nobody; there are: .*dot-reused/);
-    assert.throws(() => huntOf('fence-forgotten'), /no plans for fence-forgotten/);
+    assert.throws(() => bugNamed('nobody'), /unknown mutant nobody; known mutants: .*dot-reused/);
+    assert.throws(() => huntOf('fence-forgotten'), /no targeted search for fence-forgotten/);
   });
 
   for (const bug of PLANTED_BUGS) {
@@ -33,7 +33,7 @@ describe('planted bugs', () => {
     assert.equal(plant(bug, 'src/a.ts', 'let x = 1;'), 'let x = 2;');
     assert.equal(plant(bug, 'src/b.ts', 'let x = 1;'), 'let x = 1;');
     assert.throws(() => plant(bug, 'src/a.ts', 'let x = 3;'), /wrong-x no longer applies to src\/a\.ts/);
-    assert.throws(() => plant(bug, 'src/a.ts', 'x = 1; x = 1;'), /wrong-x .* stands there 2 times/);
+    assert.throws(() => plant(bug, 'src/a.ts', 'x = 1; x = 1;'), /wrong-x .* occurs 2 times/);
   });
 
   it('are in the modules that were asked for with them, and in no other', async () => {
@@ -43,6 +43,6 @@ describe('planted bugs', () => {
     const options = { node: 'a', acceptors: ['a', 'b', 'c', 'd'], value: new Uint8Array() };
     assert.equal(new broken.Proposer(options).majority, 2);
     assert.equal(new sound.Proposer(options).majority, 3);
-    await assert.rejects(loadWithBug('paxos-majority-wrong', 'src/paxos/acceptor.ts'), /is nowhere in/);
+    await assert.rejects(loadWithBug('paxos-majority-wrong', 'src/paxos/acceptor.ts'), /patches neither/);
   });
 });

@@ -25,7 +25,7 @@ describe('the coverage of a sweep', () => {
     assert.deepEqual(sweepOf(1000, 50).shortfalls(), []);
     assert.match(
       sweepOf(1000, 2).shortfalls().join(),
-      /^oracle linearizable judged 50\.0 % of the keys of 1000/,
+      /^oracle linearizable checked 50\.0 % of the keys of 1000/,
     );
   });
 

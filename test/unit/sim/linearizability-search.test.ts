@@ -350,8 +350,8 @@ describe('verdicts', () => {
   it('explain a read that went backwards', () => {
     const { verdict, text } = judgeKey('k', REGISTER, backwards);
     assert.equal(verdict, 'violated');
-    assert.match(text, /3 of 4 operations can be put in an order/);
-    assert.match(text, /leaves 2\. In no order is there a place for\n {4}read 1 \(5 to 6\)$/);
+    assert.match(text, /3 of 4 operations can be linearized/);
+    assert.match(text, /leaves the value 2\. No linearization can include\n {4}read 1 \(5 to 6\)$/);
   });
 
   it('explain two reads that saw two concurrent writes in different orders', () => {
@@ -362,7 +362,7 @@ describe('verdicts', () => {
       { invoke: 3, return: 4, action: read(2) },
       { invoke: 5, return: 6, action: read(1) },
     ];
-    assert.match(judgeKey('k', REGISTER, history).text, /a place for\n {4}read 1 \(5 to 6\)/);
+    assert.match(judgeKey('k', REGISTER, history).text, /can include\n {4}read 1 \(5 to 6\)/);
   });
 
   it('name what was under way and does not help, and not what came later', () => {
@@ -370,7 +370,7 @@ describe('verdicts', () => {
     history.push({ invoke: 20, return: 21, action: read(7) });
     const { text } = judgeKey('k', REGISTER, history);
     assert.match(text, /3 of 6 operations/);
-    assert.match(text, /does not help:\n {4}write 7 \(5 to never answered\)$/);
+    assert.match(text, /concurrent operations:\n {4}write 7 \(5 to never answered\)$/);
   });
 
   it('are given key by key', () => {

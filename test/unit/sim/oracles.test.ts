@@ -54,7 +54,7 @@ describe('a read of two keys', () => {
     assert.match(judged(judgeSnapshots, true, [torn]).text, /half of an atomic write/);
     assert.deepEqual(judged(judgeSnapshots, true, [{ kind: 'flush', outcome: 'unknown' }, torn]), {
       text: '',
-      counts: { snapshots: { judged: 0, skipped: 1 } },
+      counts: { snapshots: { checked: 0, skipped: 1 } },
     });
   });
 });
@@ -87,7 +87,7 @@ describe('a linearizable key', () => {
   it('is counted as skipped if too many conditional writes have an unknown outcome', () => {
     const lost = Array.from({ length: 9 }, (): Step => ({ kind: 'setnx', outcome: 'unknown' }));
     const { counts } = judged(judgeLinearizable, true, [...lost, { kind: 'del' }, { kind: 'write', key: 1 }]);
-    assert.deepEqual(counts, { linearizable: { judged: 1, skipped: 1 } });
+    assert.deepEqual(counts, { linearizable: { checked: 1, skipped: 1 } });
   });
 });
 

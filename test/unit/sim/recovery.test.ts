@@ -38,7 +38,7 @@ describe('nodes that say they are settled', () => {
   it('lie if their replicas differ although they compared them since the last write', () => {
     const lies = recoveryAfter({ pending: 0, answeredAt: 8_500_000 }).lies(5_000_000);
     assert.equal(lies.length, 1);
-    assert.match(lies[0]!, /every node says it is settled, and the replicas differ of key0/);
+    assert.match(lies[0]!, /every node reports settled, but the replicas differ for key0/);
   });
 
   it('do not if a request wrote later, or may write yet', () => {

@@ -47,9 +47,9 @@ describe('the score of a member', () => {
   it('is one that a write gave it which did not fail', () => {
     assert.equal(findings([a, { ...b, outcome: 'unknown' }], 'a1 b2'), '');
     assert.match(findings([a, { ...a, outcome: 'fail' }], 'a2'), /which had failed/);
-    assert.match(findings([a], 'a7'), /which nobody added/);
-    assert.match(findings([a, b], 'b1 a2'), /shown for b what #1/);
-    assert.match(findings([a, a], 'a1 a2'), /shown a twice/);
+    assert.match(findings([a], 'a7'), /which was never added/);
+    assert.match(findings([a, b], 'b1 a2'), /returned for b the value of #1/);
+    assert.match(findings([a, a], 'a1 a2'), /returned a twice/);
   });
 
   it('is none that a write saw and replaced', () => {
@@ -65,7 +65,7 @@ describe('the score of a member', () => {
   });
 
   it('says where it is listed, and whether it is popped', () => {
-    assert.match(findings([a, b], 'b2 a1'), /not the order of scores/);
+    assert.match(findings([a, b], 'b2 a1'), /not in score order/);
     assert.equal(findings([a, b, { deed: 'take', before: 'a1 b2', given: 'a1' }], 'b2'), '');
     assert.match(findings([a, b, { deed: 'take', before: 'a1 b2', given: 'b2' }], 'a1'), /as the lowest of/);
   });
