@@ -76,10 +76,10 @@ export function nextCleaning(tree: Tree, logBytes: number): Work | undefined {
   const { inTables, inValues } = tree.bytesDead;
   if (inTables > inValues) {
     const window = mergeBegun(state.runs) ?? { first: 0, count: state.runs.length };
-    return state.runs.length > 1 ? { kind: 'merge', window } : undefined;
+    return state.runs.length > 1 ? { kind: 'compact', window } : undefined;
   }
   const victims = victimsOf(state, tree.damagedFiles, logBytes).map(({ info }) => info);
-  return victims.length > 0 ? { kind: 'clean', victims } : undefined;
+  return victims.length > 0 ? { kind: 'value-log-gc', victims } : undefined;
 }
 
 /** Picks the value log files to collect: those with the least live data, until that fills one output file. */

@@ -103,7 +103,7 @@ export class Dispatcher {
 
   *#finish(ending: Ending, inForce?: () => void): Job {
     const { tree } = this.#options;
-    assert(ending.kind !== 'log-damaged', 'a log is not read whose rows were given');
+    assert(ending.kind !== 'log-damaged', 'a flush from memory does not read the WAL');
     if (ending.kind === 'failed') throw new CodedError(ending.code, 'unknown', ending.message);
     // The work is still due, so it will be scheduled again.
     if (ending.kind === 'abandoned') return;

@@ -168,7 +168,7 @@ export class Tree implements TableHost {
   damageMet({ info }: Table, _at: number | undefined, isNews: boolean): void {
     if (isNews) {
       this.areCountsDoubtful = true;
-      this.addLoss(`rows in key table ${info.number} are damaged`);
+      this.addLoss(`rows in SSTable ${info.number} are damaged`);
     }
     if (this.isLossUntold) this.damageMetCount++;
   }
@@ -201,7 +201,7 @@ export class Tree implements TableHost {
     const { place } = row;
     const file = this.state.valueFiles.get(place.file);
     if (file === undefined) {
-      throw new CodedError('corrupt', 'none', `the value is gone with file ${place.file}`);
+      throw new CodedError('corrupt', 'none', `value log file ${place.file} is missing`);
     }
     return file.read(place, row.valueLength, this, isAlone ? { passing: this.#values } : {});
   }

@@ -61,7 +61,8 @@ export class FoundFiles {
     // exists.
     const hasFirst = heads.some((head) => head?.before.log === 0);
     if (found === undefined && !hasFirst && this.#files.some(({ type }) => type !== 'log')) {
-      const advice = 'restore them, or start with an empty directory and let the other replicas fill it';
+      const advice =
+        'restore them, or start with an empty directory and let the node rebuild from the other replicas';
       throw new CodedError(
         'corrupt',
         'none',
@@ -151,7 +152,7 @@ function readLogs(
   let last = end;
   for (const [i, { log, file, head }] of files.entries()) {
     if (head !== undefined && (head.before.log !== last.log || head.before.commit !== last.commit)) {
-      losses.push(`log ${log} does not follow commit ${last.commit}`);
+      losses.push(`WAL file ${log} does not follow commit ${last.commit}`);
     }
     const next = files[i + 1]?.head?.before;
     const bytes = next?.log === log ? next.bytes : undefined;
@@ -159,7 +160,7 @@ function readLogs(
     const first = head?.commit ?? last.commit + 1;
     const isShort = bytes !== undefined && read.end.bytes < bytes;
     if (read.isMissing || isShort || (read.first ?? first) !== first) {
-      losses.push(`commits in log ${log} are damaged`);
+      losses.push(`commits in WAL file ${log} are damaged`);
     }
     if (read.end.commit === 0) {
       file.close();
@@ -236,7 +237,8 @@ export function openStore(
     losses.push(`commits ${commit + 1} to ${promised} are gone, which were durable`);
   }
   if (durable.found === undefined) {
-    if (manifests.found !== undefined) losses.push('the note of what was durable is gone');
+    if (manifests.found !== undefined)
+      losses.push('the file that records the last durable commit is missing or damaged');
     durable.begin(store, 0);
   }
   for (const words of losses) tree.addLoss(words);

@@ -232,7 +232,13 @@ export class EngineStorage implements Storage {
     assert(!this.#isClosing, 'nothing is written to a closed engine');
     if (this.#failure !== undefined) done(this.#failure);
     else if (this.#log.bytesWaiting > this.#queueBytesMax) {
-      done(new CodedError('overloaded', 'fail', 'too many writes wait for the disk; send fewer at a time'));
+      done(
+        new CodedError(
+          'overloaded',
+          'fail',
+          'too many writes are waiting for the disk; send fewer at a time',
+        ),
+      );
     } else this.#log.write(batch, durability, done);
   }
 
@@ -423,7 +429,7 @@ export class EngineStorage implements Storage {
     const before = this.#tree.damageMetCount;
     const answer = read();
     if (this.#tree.damageMetCount === before || this.#isFirstTurn) return answer;
-    throw new CodedError('corrupt', 'none', `${this.#tree.loss}; ask again for what is left`);
+    throw new CodedError('corrupt', 'none', `${this.#tree.loss}; ask again to read the remaining data`);
   }
 
   #tellLoss(): void {
@@ -472,7 +478,7 @@ export class EngineStorage implements Storage {
     const work = runs.length > runsMax ? undefined : this.#cleaning();
     if (work !== undefined) return this.#dispatcher.run(work);
     const window = nextMerge(runs);
-    if (window !== undefined) return this.#dispatcher.run({ kind: 'merge', window });
+    if (window !== undefined) return this.#dispatcher.run({ kind: 'compact', window });
     const isUncounted = this.#logs.some(({ memtable }) => memtable.uncounted > 0);
     if (!this.#isQuiet || !isUncounted) return undefined;
     return settleCounts(this.#memtables(), this.#tree, this.#isCounted);

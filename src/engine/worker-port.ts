@@ -43,8 +43,8 @@ export type Work =
       readonly isLarge: boolean;
       readonly rows?: readonly LogRow[];
     }
-  | { readonly kind: 'merge'; readonly window: MergeWindow }
-  | { readonly kind: 'clean'; readonly victims: readonly ValueFileInfo[] };
+  | { readonly kind: 'compact'; readonly window: MergeWindow }
+  | { readonly kind: 'value-log-gc'; readonly victims: readonly ValueFileInfo[] };
 
 export interface Task {
   readonly work: Work;

@@ -129,9 +129,9 @@ export class LocalWorker implements JobWorker {
       return begun.opened.at(-1)!;
     };
     let ending: Ending = { kind: 'log-damaged' };
-    if (work.kind === 'merge') {
+    if (work.kind === 'compact') {
       ending = { kind: 'done', tree: yield* merge(context, work.window), damagedFiles: [] };
-    } else if (work.kind === 'clean') {
+    } else if (work.kind === 'value-log-gc') {
       const victims = work.victims.map((info) => new ValueFile(info, open(valueFileName(info)), store));
       ending = { kind: 'done', ...(yield* clean(context, victims)) };
     } else {

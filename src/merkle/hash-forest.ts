@@ -135,7 +135,7 @@ export class HashForest {
 
   /** Finishes the slot and publishes its hashes. */
   end(): void {
-    assert(this.#slot >= 0, 'a slot is being summed up');
+    assert(this.#slot >= 0, 'a slot is being hashed');
     this.#sums.set(this.#slotLeaves, this.#slot * BUCKETS_PER_SLOT * 2);
     this.#filled[this.#slot] = 1;
     let a = 0;

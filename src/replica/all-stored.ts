@@ -10,7 +10,7 @@ export class AllStored implements StoredWaiter {
   readonly #waiter: StoredWaiter;
 
   constructor(count: number, waiter: StoredWaiter) {
-    assert(count >= 0, 'rows are counted');
+    assert(count >= 0, 'the count is not negative');
     this.#left = count;
     this.#waiter = waiter;
     if (count === 0) waiter.stored(undefined);

@@ -21,6 +21,7 @@ import { META_PREFIX, type RowKey, rowKeySlot } from '../rows/key.ts';
 import type { Row } from '../rows/row.ts';
 import { rowDeathTime, rowExpireAt, rowTime } from '../rows/row.ts';
 import { isSiblingsRow, withoutSettled } from '../rows/siblings.ts';
+import type { MergeSource } from './replica-options.ts';
 import { storedNote } from './stored-bytes.ts';
 
 /**
@@ -230,12 +231,12 @@ export class Horizons {
   }
 
   /** Decides whether to accept a row that would change local state, and counts changes behind the fence. */
-  judge(slot: number, row: Row, source: 'request' | 'sync' | 'hand' | 'mend'): HorizonVerdict {
+  judge(slot: number, row: Row, source: MergeSource): HorizonVerdict {
     const time = rowTime(row);
     if (time > this.#fences[slot >> this.#shift]!) return 'take';
     if (source === 'request') return 'straggler';
     if (this.isPast(slot, row)) return 'dead';
-    if (source === 'hand') this.#handed[slot >> this.#shift]!++;
+    if (source === 'read-repair') this.#handed[slot >> this.#shift]!++;
     this.#changesBehind[slot >> this.#shift]!++;
     return 'take';
   }

@@ -13,7 +13,7 @@ interface Version<V> {
   readonly value: V;
   /** The previous version, retained until this one is durable. */
   before: Version<V> | undefined;
-  fate: 'laid' | 'durable' | 'lost';
+  fate: 'pending' | 'durable' | 'lost';
 }
 
 export interface NotedMapOptions<V> {
@@ -60,7 +60,7 @@ export class NotedMap<V> {
    *   any
    */
   set(key: number, value: V, done: (error: CodedError | undefined, later?: V) => void): void {
-    const version: Version<V> = { value, before: this.#versions.get(key), fate: 'laid' };
+    const version: Version<V> = { value, before: this.#versions.get(key), fate: 'pending' };
     this.#versions.set(key, version);
     const { notes, nameOf, encode } = this.#options;
     const stored = (error: CodedError | undefined): void => {

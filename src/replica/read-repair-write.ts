@@ -25,7 +25,7 @@ export function mergeHanded(
   waiter: StoredWaiter | undefined,
 ): void {
   const trusted = theirs > 0 && replica.horizons.mayHand(rowKeySlot(rowKey), theirs);
-  replica.merge(rowKey, row, waiter, trusted ? 'hand' : 'request');
+  replica.merge(rowKey, row, waiter, trusted ? 'read-repair' : 'request');
 }
 
 /**

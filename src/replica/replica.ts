@@ -60,14 +60,14 @@ const lateMaxMs = 3_600_000;
 const underwayMaxMs = 65_536;
 
 function fullError(): CodedError {
-  return new CodedError('overloaded', 'fail', 'storage does not keep up; nothing was taken');
+  return new CodedError('overloaded', 'fail', 'storage cannot keep up; nothing was written');
 }
 
 function stragglerError(): CodedError {
   return new CodedError(
     'straggler',
     'fail',
-    'a row from before the tombstone horizon came too late and was not taken',
+    'a row from before the tombstone horizon arrived too late and was rejected',
   );
 }
 
@@ -213,7 +213,7 @@ export class Replica {
     const waitFor = this.#batchOf(rowKey);
     if (waitFor === undefined) this.answer(rowKey, row, out);
     else if (this.#isFull) {
-      out.local(new CodedError('overloaded', 'none', 'storage does not keep up'), STAMP_NONE, undefined);
+      out.local(new CodedError('overloaded', 'none', 'storage cannot keep up'), STAMP_NONE, undefined);
     } else {
       waitFor.waiters.push({
         stored: (error) => {
@@ -336,7 +336,7 @@ export class Replica {
         waiter?.stored(error);
         return;
       }
-      if (source !== 'mend' && (isSiblingsRow(row) || this.#isBehindDamaged(rowKey, row))) {
+      if (source !== 'replace-damaged' && (isSiblingsRow(row) || this.#isBehindDamaged(rowKey, row))) {
         waiter?.stored(error);
         return;
       }
@@ -404,7 +404,8 @@ export class Replica {
   }
 
   #mergedNews(rowKey: RowKey, old: Row | undefined, row: Row, source: MergeSource): Row {
-    const news = source === 'mend' ? row : this.horizons.unsettled(rowKey, row, old, this.#options.storage);
+    const news =
+      source === 'replace-damaged' ? row : this.horizons.unsettled(rowKey, row, old, this.#options.storage);
     return this.#merged(rowKey, old, news);
   }
 
@@ -559,7 +560,7 @@ export class Replica {
       if (row === undefined || isSiblingsRow(row) || compareRowStamps(damaged, row) > 0) return false;
     }
     if (row !== undefined && !this.isGone(rowKey, row)) {
-      this.merge(rowKey, row, undefined, 'mend');
+      this.merge(rowKey, row, undefined, 'replace-damaged');
       return true;
     }
     // Do not delete on the basis of a flush mark that is not durable yet.

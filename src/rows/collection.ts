@@ -69,7 +69,7 @@ export interface WriterMark {
 export type Prune = (rowKey: RowKey, set: RowVersions) => RowVersions;
 
 const unpruned: Prune = (_, set) => set;
-const noMark = (): never => unreachable('who only looks at a collection gives no marks' as never);
+const noMark = (): never => unreachable('a read-only collection has no writer marks' as never);
 const noSeries: readonly ByteString[] = [];
 
 /** An entry of the undo log. */

@@ -87,7 +87,7 @@ function invalid(why: string): CodedError {
  */
 export function decodeContext(rowKey: RowKey, bytes: Uint8Array, timeMax: number): CausalContext {
   if (bytes.length < 12 || bytes.length > CONTEXT_BYTES_MAX || bytes[0] !== formatVersion) {
-    throw invalid('is not one that this cluster gave');
+    throw invalid('was not issued by this cluster');
   }
   const end = bytes.length - 4;
   if (readU32(bytes, end) !== crc32(bytes.subarray(0, end))) throw invalid('is damaged');
@@ -99,15 +99,15 @@ export function decodeContext(rowKey: RowKey, bytes: Uint8Array, timeMax: number
     for (let left = reader.u16(); left > 0; left--) vector.push(readEvent(reader));
     if (reader.u8() === 1) register = readEvent(reader);
   } catch (error) {
-    if (error instanceof CodedError) throw invalid('is cut short');
+    if (error instanceof CodedError) throw invalid('is truncated');
     throw error;
   }
   if (reader.remaining > 0) throw invalid('is too long');
   const latest = [...vector, ...(register === undefined ? [] : [register])];
-  if (latest.some(({ time }) => time > timeMax)) throw invalid('has seen writes that are not made yet');
+  if (latest.some(({ time }) => time > timeMax)) throw invalid('refers to writes in the future');
   if (vector.some(({ actor }, i) => i > 0 && actor <= vector[i - 1]!.actor)) throw invalid('is out of order');
   if (vector.some(({ actor, counter, time }) => actor === ACTOR_OF_HORIZON && counter !== time))
-    throw invalid('is not one that this cluster gave');
+    throw invalid('was not issued by this cluster');
   return { vector, register };
 }
 

@@ -129,7 +129,11 @@ export class Layout {
   #lost(): never {
     this.isLost = true;
     this.onLost?.();
-    throw new CodedError('unavailable', 'fail', 'a part of the collection is not here any more; try again');
+    throw new CodedError(
+      'unavailable',
+      'fail',
+      'a part of the collection is no longer on this node; try again',
+    );
   }
 
   /** Returns a part's versions for modification. @throws CodedError if the row differs from the one loaded */

@@ -145,7 +145,7 @@ function decode(payload: Uint8Array): RowVersions {
   const reader = new ByteReader(payload);
   const version = reader.u8();
   if (version !== formatVersion && version !== formatVersionNamed)
-    throw new CodedError('corrupt', 'none', 'a row of siblings of unknown form');
+    throw new CodedError('corrupt', 'none', 'a siblings row has an unknown format');
   const vector: WriteEvent[] = [];
   for (let left = reader.u16(); left > 0; left--) vector.push(readEvent(reader));
   let register: Register<Version> | undefined;
@@ -175,7 +175,7 @@ function readNamed(
 ): Sibling<Version> {
   const place = reader.u16();
   const actor = vector[place & ~ORIGIN_BIT]?.actor;
-  if (actor === undefined) throw new CodedError('corrupt', 'none', 'a value of an unknown actor');
+  if (actor === undefined) throw new CodedError('corrupt', 'none', 'a value refers to an unknown actor');
   const counter = reader.u48();
   const time = reader.u48();
   const logical = reader.u16();
@@ -196,7 +196,7 @@ function readNamedVersion(
 ): Version {
   const hasOrigin = (place & ORIGIN_BIT) !== 0;
   const length = reader.u32() - (hasOrigin ? ORIGIN_BYTES : 0);
-  if (length < 0) throw new CodedError('corrupt', 'none', 'a value without its origin');
+  if (length < 0) throw new CodedError('corrupt', 'none', 'a value lacks its origin');
   const value = length === 0 ? bodyNone : reader.raw(length);
   const origin = hasOrigin ? { time: reader.u48(), logical: reader.u16() } : event;
   return { kind: kindOfName(name), expireAt, value, origin };

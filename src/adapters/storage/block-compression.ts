@@ -60,7 +60,7 @@ function convertWith({ _handle: handle, _writeState: left }: ZlibStream): Conver
   return (from, start, into, at, room) => {
     handle.writeSync(zlib.constants.ZSTD_e_end, from, start, from.length - start, into, at, room);
     if (failure !== undefined || left[0] === 0 || left[1] !== 0) {
-      throw new Error(failure ?? 'the block has another length');
+      throw new Error(failure ?? 'the block has an unexpected length');
     }
     return room - left[0]!;
   };
@@ -157,7 +157,7 @@ export function blockCompressionWith(makePacker: () => unknown, makeUnpacker: ()
         throw new CodedError(
           'unsupported',
           'none',
-          `values are packed with Zstandard, which this Node.js lacks: ${advice}`,
+          `values are compressed with Zstandard, which this Node.js lacks: ${advice}`,
         );
       }
       if (!unpacker.isKnown) return unpackAsDocumented(packed, length, into);

@@ -166,13 +166,13 @@ class DirectoryFile implements DiskFile {
   }
 
   truncate(size: number): void {
-    assert(!this.#closed, 'a closed file is not cut');
+    assert(!this.#closed, 'a closed file is not truncated');
     if (size >= this.#size) return;
     try {
       ftruncateSync(this.#descriptor, size);
       this.#size = size;
     } catch (error) {
-      throw diskError('cut', this.#path, error);
+      throw diskError('truncate', this.#path, error);
     }
   }
 
@@ -219,7 +219,7 @@ function diskError(what: string, path: string, error: unknown): CodedError {
     return new CodedError(
       'corrupt',
       'none',
-      `the disk cannot give back a part of ${path} (${message}); the disk may be failing`,
+      `the disk cannot read part of ${path} (${message}); the disk may be failing`,
     );
   }
   return new CodedError(

@@ -116,7 +116,7 @@ class Store {
 }
 
 for (const largeBytes of [2 ** 30, 0]) {
-  test(`a thread flushes, merges and cleans a ${largeBytes === 0 ? 'large' : 'small'} store, which equals a Map`, async (t) => {
+  test(`a thread flushes, compacts and garbage-collects a ${largeBytes === 0 ? 'large' : 'small'} store, which equals a Map`, async (t) => {
     const store = new Store(t, {}, largeBytes);
     await store.writeUntil((batches) => batches > 400 && store.done.size === 3);
     await store.check();
@@ -132,11 +132,11 @@ test('no thread is started until the store has grown', async (t) => {
   await store.writeUntil((batches) => batches === 15);
   await until(() => readdirSync(store.directory).some((name) => name.startsWith('keys')), 'a flush');
   assert.equal(store.threads.length, 0);
-  await store.writeUntil(() => store.done.has('clean'));
+  await store.writeUntil(() => store.done.has('value-log-gc'));
   await store.check();
 });
 
-for (const kind of ['flush', 'merge', 'clean']) {
+for (const kind of ['flush', 'compact', 'value-log-gc']) {
   test(`close during a task (${kind}) ends the thread first, and loses nothing`, async (t) => {
     const store = new Store(t);
     store.onTask = ({ work }) => {
@@ -155,7 +155,7 @@ for (const kind of ['flush', 'merge', 'clean']) {
 test('when the thread dies that is told, and the main thread does its work', async (t) => {
   const store = new Store(t);
   store.onTask = ({ work }) => {
-    if (work.kind === 'clean') void store.threads[0]!.terminate();
+    if (work.kind === 'value-log-gc') void store.threads[0]!.terminate();
   };
   await store.writeUntil(() => store.events.length > 0);
   // Many times as much as there is room for without jobs.
@@ -187,7 +187,7 @@ test('a log that the thread finds damaged is flushed from memory', async (t) => 
   await store.check();
 });
 
-test('damage that the thread meets in a key table is a loss, also for the next process', async (t) => {
+test('damage that the thread finds in an SSTable is a loss, also for the next process', async (t) => {
   const store = new Store(t);
   // Tables of the task are in force and not removed until it ends.
   store.onTask = ({ tree }) => {
@@ -199,7 +199,7 @@ test('damage that the thread meets in a key table is a loss, also for the next p
   await store.writeUntil(() => store.given.length > tasks);
   await store.close();
   store.open();
-  assert.match(store.engine.loss ?? '', /rows in key table \d+ are damaged/);
+  assert.match(store.engine.loss ?? '', /rows in SSTable \d+ are damaged/);
 });
 
 for (const ending of ['', 'await new Promise((done) => storage.close(done));']) {

@@ -29,7 +29,7 @@ function check({ engine }: EngineWorld, model: Model): void {
 
 test('damage that only the worker meets is told, and noted in the manifest', async () => {
   const { loss, told, noted } = lossMetByWorker();
-  assert.match(loss ?? '', /rows in key table \d+ are damaged/);
+  assert.match(loss ?? '', /rows in SSTable \d+ are damaged/);
   assert.ok(told > 0);
   assert.equal(noted, loss);
   const broken = await loadWithBug<typeof import('./worker-damage.ts')>(

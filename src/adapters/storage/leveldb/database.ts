@@ -75,7 +75,9 @@ export class LevelDbReader {
       const value = database.getSync(byteText(commitKey));
       const commit = value === undefined || value.length < 6 ? 0 : readU48(value, 0);
       const loss =
-        hole === undefined ? missing(commit, promisePath(dataDir)) : `the commit log has a hole: ${hole}`;
+        hole === undefined
+          ? missing(commit, promisePath(dataDir))
+          : `the write-ahead log has a hole: ${hole}`;
       return new LevelDbReader(database, commit, loss);
     } catch (error) {
       await database.close().catch(() => {});
@@ -156,7 +158,7 @@ function missing(commit: number, path: string): string | undefined {
     return commit < promise ? `commits ${commit + 1} to ${promise} were durable and are gone` : undefined;
   }
   if (commit === 0) return undefined;
-  return `the file durable-sequence is ${promise}, so nobody can tell whether commits after ${commit} are gone`;
+  return `the file durable-sequence is ${promise}, so commits after ${commit} may be lost`;
 }
 
 async function loadLibrary(directory: string): Promise<typeof import('classic-level')> {
@@ -166,7 +168,7 @@ async function loadLibrary(directory: string): Promise<typeof import('classic-le
     throw new CodedError(
       'unsupported',
       'none',
-      `the database in ${directory} is of an earlier release, and to read it the package classic-level is needed, which ` +
+      `the database in ${directory} is from an earlier release, and reading it requires the package classic-level, which ` +
         `cannot be loaded (${textOf(error)}); nothing was changed; install it beside Dure: npm install classic-level`,
     );
   }
