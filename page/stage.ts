@@ -177,8 +177,8 @@ function answerOf({ status, text, value, siblings, problem }: SentAnswer, isWrit
     return { result: 'refused', words: `${retryable ? 'TRYAGAIN' : 'ERR'} ${detail}${end}` };
   }
   const values = siblings?.map((each) => each.text) ?? (text === undefined ? [] : [text]);
-  const words = values.map((each) => `"${each}"`).join(' and ');
-  return { result: 'ok', words: words || String(value ?? 'OK') };
+  const quoted = values.map((each) => `"${each}"`).join(' and ');
+  return { result: 'ok', words: quoted || String(value ?? 'OK') };
 }
 
 function pause(): Promise<void> {

@@ -55,7 +55,7 @@ export class BrokenInput {
       server.emit('request', request, response);
     });
     server.on('connect', (_request, socket) => {
-      const words = 'CONNECT is not possible here: this is no proxy; nothing was done';
+      const words = 'CONNECT is not allowed: this server is not a proxy; nothing was done';
       const allow = 'GET, HEAD, PUT, POST, DELETE';
       this.#end(socket, new Problem('method-not-allowed', words, 'fail', { allow }));
     });
@@ -103,7 +103,7 @@ export class BrokenInput {
     const kinds: Readonly<Record<string, readonly [ProblemCode, string]>> = {
       HPE_HEADER_OVERFLOW: [
         'headers-too-large',
-        `address and headers are larger than ${headerBytesMax} bytes; nothing was done`,
+        `the URL and headers are larger than ${headerBytesMax} bytes; nothing was done`,
       ],
       ERR_HTTP_REQUEST_TIMEOUT: [
         'request-timeout',

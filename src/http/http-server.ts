@@ -187,7 +187,7 @@ export class HttpServer {
       },
       rewriteUrl: ({ url = '/' }) => rewriteKeyUrl(url),
       frameworkErrors: (_error, request, reply) => {
-        sendProblem(new Problem('invalid', 'the address cannot be understood'), request, reply, log);
+        sendProblem(new Problem('invalid', 'the URL is malformed'), request, reply, log);
       },
       clientErrorHandler: (error, socket) => this.#broken.refuse(error, socket),
     });

@@ -46,7 +46,7 @@ export function addRepair(app: FastifyInstance, node: NodeApi): void {
   };
   app.post<{ Body: RepairBody | null | undefined }>('/repair', { schema }, (request, reply) => {
     if (runs >= runsMax) {
-      reply.code(429).send({ error: `${runsMax} repairs are under way at this node already` });
+      reply.code(429).send({ error: `${runsMax} repairs are already running on this node` });
       return reply;
     }
     const { partition, all } = request.body ?? {};

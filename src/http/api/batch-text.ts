@@ -108,7 +108,7 @@ class Splitter {
       case '[':
       case '{':
         this.#depth++;
-        if (this.#depth > depthMax) throw refused('the body is nested deeper than a batch is');
+        if (this.#depth > depthMax) throw refused('the body is nested too deeply for a batch');
         this.#commas[this.#depth] = 0;
         break;
       case ']':

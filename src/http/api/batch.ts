@@ -36,7 +36,10 @@ export function addBatch(app: FastifyInstance, reception: Reception, log: Log): 
 
 /** The result of a read whose value does not fit in the response. */
 const tooLarge = failure(
-  new Problem('answer-too-large', 'the answer to this batch is full; ask for this key in another one'),
+  new Problem(
+    'answer-too-large',
+    'the response to this batch has reached its size limit; read this key in another request',
+  ),
   true,
 );
 
@@ -89,7 +92,7 @@ async function answerOf(
 
 function bug(log: Log, error: unknown): Problem {
   log.write('error', 'http-batch-failed', { error: error instanceof Error ? error.stack : String(error) });
-  return new Problem('internal', 'the server failed; its log says how', 'unknown');
+  return new Problem('internal', 'internal server error; see the log of the node', 'unknown');
 }
 
 function failure(problem: Problem, repeatable: boolean): string {

@@ -38,7 +38,7 @@ export function positionOf(text: string, prefix: ByteString): number {
     bytes.toString('base64url') === text &&
     bytes[0] === formatVersion &&
     readU32(bytes, end) === crc32(bytes.subarray(0, end));
-  if (!intact) throw new Problem('invalid', 'the cursor is not one that a listing gave');
+  if (!intact) throw new Problem('invalid', 'the cursor is malformed');
   if (readU32(bytes, 7) !== murmur3(prefix)) {
     throw new Problem('invalid', 'the cursor belongs to a listing with another prefix');
   }

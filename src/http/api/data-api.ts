@@ -130,7 +130,7 @@ function countRequest(
 ): void {
   const batches = weighsAsBatch(request) ? 1 : 0;
   if (counts.requests >= requestsMax || counts.batches + batches > batchesMax) {
-    const words = 'this node has as many HTTP requests under way as it allows; nothing was done';
+    const words = 'this node has reached its limit of in-flight HTTP requests; nothing was done';
     throw new Problem('overloaded', words, 'fail');
   }
   // Message streams are long-lived and have their own limit.
@@ -182,7 +182,7 @@ export function notThere(known: Methods, { method, url }: FastifyRequest): Probl
   if (allow === undefined || allow.split(', ').includes(method)) {
     return new Problem('no-such-page', 'there is no such page; see /openapi.json; nothing was done');
   }
-  const words = `${method} is not possible here, only ${allow}; nothing was done`;
+  const words = `${method} is not allowed here, only ${allow}; nothing was done`;
   return new Problem('method-not-allowed', words, 'none', { allow });
 }
 
@@ -200,7 +200,11 @@ export function sendProblem(
   if (problem === undefined) {
     const words = error instanceof Error ? (error.stack ?? error.message) : String(error);
     log.write('error', 'http-request-failed', { url: request.url, error: words });
-    problem = new Problem('internal', 'the server failed; its log says how', isRead ? 'none' : 'unknown');
+    problem = new Problem(
+      'internal',
+      'internal server error; see the log of the node',
+      isRead ? 'none' : 'unknown',
+    );
   }
   problem = settledProblem(problem, isRead);
   for (const name of ['etag', 'dure-siblings', 'cache-control']) reply.removeHeader(name);

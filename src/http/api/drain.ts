@@ -19,7 +19,8 @@ export const GRACE_MS_MAX = 45_000;
 
 export const DRAIN: z.ZodType<{ readonly graceMs: number }> = z.strictObject({
   graceMs: z.int().min(0).max(GRACE_MS_MAX).default(0).meta({
-    description: 'Requests are taken for so long still, while health says that the node is not ready.',
+    description:
+      'Grace period during which the node still accepts requests but reports that it is not ready.',
   }),
 });
 
@@ -33,7 +34,7 @@ export interface DrainAnswer {
 export const DRAINED: z.ZodType<DrainAnswer> = z.object({
   node: z.string(),
   drained: z.literal(true),
-  unfinished: z.int().min(0).meta({ description: 'Requests that were not answered within two seconds.' }),
+  unfinished: z.int().min(0).meta({ description: 'Requests that did not complete within two seconds.' }),
 });
 
 export const DRAIN_METHODS: readonly [path: string, methods: string] = ['/v1/nodes/:id/drain', 'POST'];
@@ -57,7 +58,7 @@ export function addDrain(
 
 function elsewhere(node: UserNode, id: string): string {
   const member = node.topology.members.find((each) => each.id === id);
-  if (member === undefined) return `${id} is no member; nothing was done`;
+  if (member === undefined) return `${id} is not a member; nothing was done`;
   const { host, httpPort } = member;
   const address = `http://${host.includes(':') ? `[${host}]` : host}:${httpPort}`;
   const where = httpPort === 0 ? 'it has no HTTP port: stop its process' : `ask it at ${address}`;
@@ -73,10 +74,10 @@ export function drainPath(problems: Problems): object {
     parameters: [ID_PARAMETER],
     post: {
       operationId: 'drainNode',
-      summary: 'Stop using a node, before its process is stopped',
+      summary: 'Drain a node before shutdown',
       description:
-        'Only the node itself does it. It says that it is not ready, takes no new requests, answers those under way, ' +
-        'and then answers this. It stays a member, and drained until it is started again.',
+        'Must be sent to the node itself. It reports not ready, stops accepting requests, completes those in flight, ' +
+        'and then responds. It remains a member, and stays drained until it is restarted.',
       requestBody: { required: false, content: content('NodeDrain') },
       responses: {
         200: { description: 'The node is drained.', content: content('NodeDrained') },

@@ -45,7 +45,7 @@ function contextIn(text: string): Uint8Array | undefined {
 export function contextOfText(text: string): Uint8Array {
   const context = contextIn(text);
   if (context !== undefined) return context;
-  throw new Problem('invalid', 'the causal context is not one that this cluster gave; nothing was written');
+  throw new Problem('invalid', 'the causal context was not issued by this cluster; nothing was written');
 }
 
 interface EntityTag {
@@ -77,7 +77,7 @@ function seenOfTags(list: string): Condition {
   }
   const tags = tagsOf(list);
   if (tags === undefined) {
-    const words = 'expected If-Match: "…" with an ETag that a read gave, or several with commas, or *';
+    const words = 'expected If-Match: "…" with an ETag from a read, a comma-separated list of ETags, or *';
     throw new Problem('invalid', `${words}; nothing was written`);
   }
   // Weak tags and tags from other servers are not errors; they just never match.
@@ -99,11 +99,11 @@ export interface ConditionHeaders {
  */
 export function conditionOf({ ifMatch, ifNoneMatch }: ConditionHeaders): Condition {
   if (ifMatch !== undefined && ifNoneMatch !== undefined) {
-    throw new Problem('invalid', 'If-Match and If-None-Match exclude each other; nothing was written');
+    throw new Problem('invalid', 'If-Match and If-None-Match are mutually exclusive; nothing was written');
   }
   if (ifNoneMatch !== undefined) {
     if (ifNoneMatch.trim() === '*') return { kind: 'absent' };
-    throw new Problem('invalid', 'of a write, If-None-Match can only be *; nothing was written');
+    throw new Problem('invalid', 'in a write, If-None-Match can only be *; nothing was written');
   }
   if (ifMatch === undefined) return ANY;
   if (ifMatch.trim() === '*') return { kind: 'present' };

@@ -31,12 +31,13 @@ export interface TokenAnswer {
 
 export const TOKEN_WISH: z.ZodType<{ readonly id?: string | undefined }> = z.strictObject({
   id: MEMBER_ID.optional().meta({
-    description: 'The one node that it is for: a member that lost its certificate. Left out: any newcomer.',
+    description:
+      'Restricts the token to one member that lost its certificate. If omitted, any joining node can use it.',
   }),
 });
 
 export const TOKEN_ANSWER: z.ZodType<TokenAnswer> = z.object({
-  token: z.string().meta({ description: 'For `join`. Good once.' }),
+  token: z.string().meta({ description: 'A single-use token for the `join` setting.' }),
   expiresAt: z.string().meta({ format: 'date-time', example: '2026-11-21T12:00:00.000Z' }),
 });
 
@@ -55,7 +56,7 @@ export function addJoinTokens(
     if (peers !== undefined) return peers.makeToken(id);
     throw new Problem(
       'invalid',
-      'the nodes of this cluster need no token: they speak plain text; nothing was done',
+      'the nodes of this cluster need no token: they do not use TLS; nothing was done',
       'fail',
     );
   });
@@ -71,10 +72,10 @@ export function addJoinTokens(
 }
 
 const tokenWords =
-  'the nodes of this cluster take each other by TLS only: start the new one with --join and a token, which "dure node token" ' +
-  'gives where a member runs; nothing was done';
+  'the nodes of this cluster connect by TLS only: start the new one with --join and a token from "dure node token", ' +
+  'run on the machine of a member; nothing was done';
 const plainWords =
-  'the nodes of this cluster speak plain text, and the new one takes only TLS: set "insecure: true" there; nothing was done';
+  'the nodes of this cluster use plain text, but the new node requires TLS: set "insecure: true" on it; nothing was done';
 
 /** Returns the OpenAPI path item. */
 export function tokenPath(problems: Problems): object {
@@ -84,11 +85,11 @@ export function tokenPath(problems: Problems): object {
   return {
     post: {
       operationId: 'makeJoinToken',
-      summary: 'A token by which one new node gets a certificate',
-      description: 'Only a member that holds the key of the authority makes one. Nobody else can check it.',
+      summary: 'Create a join token, which one new node exchanges for a certificate',
+      description: 'Only a member that holds the CA key can create or verify a token.',
       requestBody: { required: false, content: content('TokenWish') },
       responses: {
-        200: { description: 'It goes into `join` of the new node.', content: content('Token') },
+        200: { description: 'The token, for the `join` setting of the new node.', content: content('Token') },
         ...problems('body-too-large', 'unsupported-media-type'),
       },
     },

@@ -52,14 +52,14 @@ export function rewriteKeyUrl(url: string): string {
 export function keyOfUrl(url: string): ByteString {
   const { path } = splitUrl(url);
   if (!path.startsWith(keysPath)) {
-    throw new Problem('no-such-page', `a key stands behind ${keysPath}, to the letter; nothing was done`);
+    throw new Problem(
+      'no-such-page',
+      `the path of a key must start with exactly ${keysPath}; nothing was done`,
+    );
   }
   const encoded = path.slice(keysPath.length, pathEnd(path));
   if (encoded === '') {
-    throw new Problem(
-      'invalid',
-      'there is no key in the address; the empty key can only be reached by a batch',
-    );
+    throw new Problem('invalid', 'there is no key in the URL; the empty key can only be accessed in a batch');
   }
   return pathDecoded(encoded);
 }
@@ -68,7 +68,7 @@ export function keyOfUrl(url: string): ByteString {
 export function pathDecoded(encoded: string): ByteString {
   const bytes = percentDecoded(encoded);
   if (bytes === undefined) {
-    throw new Problem('invalid', 'a percent sign in the address is not followed by two hex digits');
+    throw new Problem('invalid', 'a percent sign in the URL is not followed by two hex digits');
   }
   return bytes;
 }
@@ -112,7 +112,7 @@ export interface KeyJson {
  */
 export function storedKey(key: ByteString, db = 0): ByteString {
   if (databaseOf(key) !== 0) {
-    throw new Problem('invalid', 'keys that begin so are reserved: say ?db= for those of other databases');
+    throw new Problem('invalid', 'this key prefix is reserved; use ?db= for the keys of other databases');
   }
   return databasePrefix(db) + key;
 }

@@ -56,7 +56,7 @@ function scan(
 
 function prefixOf({ prefix, prefixBase64 }: ListQuery): ByteString {
   if (prefix !== undefined && prefixBase64 !== undefined) {
-    throw new Problem('invalid', 'prefix and prefixBase64 exclude each other');
+    throw new Problem('invalid', 'prefix and prefixBase64 are mutually exclusive');
   }
   if (prefixBase64 === undefined) return byteString(utf8Bytes(prefix ?? ''));
   const bytes = bytesOfBase64(prefixBase64);

@@ -138,5 +138,5 @@ export function kindOf(value: Uint8Array, as: Kind | undefined, accept: string |
   const small = value.length <= guessBytesMax;
   const only = wished.length === 1;
   for (const kind of wished) if ((small || kind !== 'json' || only) && isOfKind(value, kind)) return kind;
-  throw new Problem('not-acceptable', `the value is none of what Accept asks for; leave it out, or take */*`);
+  throw new Problem('not-acceptable', `the value matches no type in Accept; omit the header, or send */*`);
 }

@@ -53,7 +53,10 @@ const listenQuery = z.strictObject({ channel: several, pattern: several });
 const publishQuery = z.strictObject({ channel: z.string() });
 
 export const PUBLISHED: z.ZodType<{ readonly receivers: number }> = z.object({
-  receivers: z.int().min(0).meta({ description: 'Subscriptions that it was handed to, on all nodes.' }),
+  receivers: z
+    .int()
+    .min(0)
+    .meta({ description: 'Number of subscriptions, on all nodes, that received the message.' }),
 });
 
 export function addMessages(app: FastifyInstance, reception: Reception): void {
@@ -73,7 +76,7 @@ function nameOf(text: string, bytesMax: number): ByteString {
   if (name.length <= bytesMax) return name;
   throw new Problem(
     'invalid',
-    `a name of ${name.length} bytes, and the limit is ${bytesMax}; nothing was done`,
+    `the name has ${name.length} bytes, and the limit is ${bytesMax}; nothing was done`,
   );
 }
 
@@ -98,13 +101,13 @@ async function listen(
   if (channels.length + patterns.length === 0) {
     throw new Problem(
       'invalid',
-      'say what to listen to: ?channel=news, or ?pattern=news:*; nothing was done',
+      'specify a channel or pattern: ?channel=news, or ?pattern=news:*; nothing was done',
     );
   }
   if (streams.count >= streamsMax) {
     throw new Problem(
       'overloaded',
-      `${streamsMax} streams of messages are open at this node, which is the limit`,
+      `${streamsMax} message streams are open on this node, which is the limit`,
     );
   }
   streams.count++;
@@ -192,9 +195,9 @@ export function messagesPath(problems: (...codes: readonly ProblemCode[]) => Jso
   return {
     get: {
       operationId: 'listen',
-      summary: 'Messages that are published, as server-sent events',
+      summary: 'Subscribe to messages as server-sent events',
       description:
-        'It begins when the subscription does, and goes on until the client closes it. Each event is JSON: `channel`, `pattern` if one was asked for, and the message as `value` if it is JSON, else as `text` or `base64`.',
+        'The stream starts once the subscription is active, and stays open until the client closes it. Each event is JSON with `channel`, `pattern` for a pattern subscription, and the message: as `value` if it is JSON, otherwise as `text` or `base64`.',
       parameters: [
         names('channel', 'A channel; may be given several times.'),
         names('pattern', 'A glob pattern of channels; may be given several times.'),
@@ -222,7 +225,7 @@ export function messagesPath(problems: (...codes: readonly ProblemCode[]) => Jso
       },
       responses: {
         200: {
-          description: 'How many got it.',
+          description: 'The number of receivers.',
           content: { 'application/json': { schema: { $ref: '#/components/schemas/Published' } } },
         },
         ...problems('body-too-large'),

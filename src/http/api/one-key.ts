@@ -79,7 +79,7 @@ function sendVersion(
   if (expireAt !== 0) reply.header('dure-expires-at', momentOf(expireAt));
   const etag = etagOf(read);
   if (!isWanted(etag, request.headers['if-match'])) {
-    throw new Problem('precondition-failed', 'the key is not as If-Match says');
+    throw new Problem('precondition-failed', 'the key does not match If-Match');
   }
   if (isKnown(etag, request.headers['if-none-match'])) return reply.code(304).send();
   const media = kindOf(value, query.as, request.headers.accept);
@@ -136,21 +136,21 @@ function bytesOfRequest(request: FastifyRequest): Uint8Array {
   if (encoding !== undefined && encoding.toLowerCase() !== 'identity') {
     throw new Problem(
       'unsupported-media-type',
-      `content-encoding ${encoding} is not undone here: send the value as it is; nothing was written`,
+      `content-encoding ${encoding} is not supported: send the value unencoded; nothing was written`,
       'fail',
     );
   }
   if (headers['content-range'] !== undefined) {
     throw new Problem(
       'invalid',
-      'a part of a value cannot be written (content-range); nothing was written',
+      'partial writes (content-range) are not supported; nothing was written',
       'fail',
     );
   }
   if (/^multipart\//i.test(headers['content-type'] ?? '')) {
     throw new Problem(
       'unsupported-media-type',
-      'a form with parts is not taken apart here: send the value itself as the body (curl --data-binary @FILE); nothing was written',
+      'multipart forms are not supported: send the value itself as the body (curl --data-binary @FILE); nothing was written',
       'fail',
     );
   }

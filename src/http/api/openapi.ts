@@ -51,18 +51,18 @@ const keyParameter: Json = {
   name: 'key',
   in: 'path',
   required: true,
-  description: 'The bytes of the key, percent-encoded (UTF-8 for text). Slashes may stand as they are.',
+  description: 'The bytes of the key, percent-encoded (UTF-8 for text). Slashes need not be encoded.',
   schema: { type: 'string', minLength: 1 },
 };
 
 const ifMatch = headerParameter(
   'If-Match',
-  'The ETag of a read, or several: under last-write-wins write only if the key has one of them still (412), under siblings (one only) replace what that read saw. * for: only if the key is there.',
+  'One or more ETags from reads. Under last-write-wins, the write fails with 412 unless the key still matches one. Under siblings, send one ETag: the write replaces the siblings that the read returned. * requires that the key exists.',
 );
-const ifNoneMatch = headerParameter('If-None-Match', '* for: only if the key is not there.');
+const ifNoneMatch = headerParameter('If-None-Match', '* requires that the key does not exist.');
 const context = headerParameter(
   'Dure-Context',
-  'The causal context of a read: what the write has seen, without making it conditional.',
+  'The causal context from a read. Unlike If-Match, it does not make the write conditional.',
 );
 
 function reference(name: string): Json {
@@ -74,14 +74,14 @@ function header(description: string, format?: string): Json {
 }
 
 const valueHeaders: Json = {
-  ETag: header('The causal context in quotes; with several siblings, a point and how many.'),
+  ETag: header('The causal context in quotes; with several siblings, followed by a dot and their count.'),
   'Dure-Context': header('The causal context, base64url.'),
-  'Dure-Siblings': header('How many values the key has.'),
+  'Dure-Siblings': header('Number of values (siblings) of the key.'),
 };
 const versionHeaders: Json = {
   ...valueHeaders,
-  'Dure-Written-At': header('When it was written, by the clock of its coordinator.', 'date-time'),
-  'Dure-Expires-At': header('When it will be gone; left out if never.', 'date-time'),
+  'Dure-Written-At': header('Time of the write, by the clock of its coordinator.', 'date-time'),
+  'Dure-Expires-At': header('Expiry time; omitted if the value does not expire.', 'date-time'),
 };
 
 const anyBody: Json = {
@@ -144,18 +144,18 @@ const writing: readonly ProblemCode[] = [
 const reading: { readonly parameters: readonly Json[]; readonly responses: Readonly<Record<string, Json>> } =
   {
     parameters: [
-      headerParameter('If-Match', 'ETags: answer 412 if the key is not as one of them says.'),
-      headerParameter('If-None-Match', 'ETags: answer 304 if there is nothing newer.'),
+      headerParameter('If-Match', 'ETags. The response is 412 unless the key matches one.'),
+      headerParameter('If-None-Match', 'ETags. The response is 304 if the key matches one.'),
       ...parametersOf(QUERIES.get),
     ],
     responses: {
       200: { description: 'The value, as stored.', headers: versionHeaders, content: anyBody },
       300: {
-        description: 'Several siblings, written concurrently; write one with this ETag to replace them.',
+        description: 'The key has siblings (concurrent writes). A write with this ETag replaces them.',
         headers: valueHeaders,
         content: { 'application/json': { schema: reference('Siblings') } },
       },
-      304: { description: 'The reader has it already.' },
+      304: { description: 'Not modified.' },
       ...problems(...asking, 'not-found', 'not-acceptable', 'precondition-failed'),
     },
   };
@@ -166,7 +166,7 @@ function keyPath(pairBytesMax: number): Json {
     get: { operationId: 'getKey', summary: 'Read a key', ...reading },
     head: {
       operationId: 'headKey',
-      summary: 'Read a key without its value',
+      summary: 'Read the metadata of a key',
       ...reading,
       responses: Object.fromEntries(
         Object.entries(reading.responses).map(([status, { content: _, ...rest }]) => [status, rest]),
@@ -175,12 +175,12 @@ function keyPath(pairBytesMax: number): Json {
     put: {
       operationId: 'putKey',
       summary: 'Write a key',
-      description: `Key and value together are at most ${pairBytesMax} bytes. JSON is stored without blanks between its tokens, anything else as it is.`,
+      description: `Key and value together are at most ${pairBytesMax} bytes. JSON is stored without whitespace between tokens; other content is stored unchanged.`,
       parameters: [
         ifMatch,
         ifNoneMatch,
         context,
-        headerParameter('Dure-TTL', 'As the parameter ttl.'),
+        headerParameter('Dure-TTL', 'Alternative to the ttl query parameter.'),
         ...parametersOf(QUERIES.put),
       ],
       requestBody: { required: true, content: anyBody },
@@ -193,9 +193,9 @@ function keyPath(pairBytesMax: number): Json {
     delete: {
       operationId: 'deleteKey',
       summary: 'Delete a key',
-      description: 'Whether or not it is there.',
+      description: 'Succeeds even if the key does not exist.',
       parameters: [ifMatch, context, ...parametersOf(QUERIES.delete)],
-      responses: { 204: { description: 'It is not there any more.' }, ...problems(...writing) },
+      responses: { 204: { description: 'Deleted.' }, ...problems(...writing) },
     },
   };
 }
@@ -205,10 +205,10 @@ const listPath: Json = {
     operationId: 'listKeys',
     summary: 'List keys by prefix',
     description:
-      'In no order. A page does a bounded part of the walk over all keys and may hold few or none of those looked for; go on until cursor is null.',
+      'Keys are unordered. Each page scans a bounded part of the key space and may contain few or no matches; continue until cursor is null.',
     parameters: parametersOf(QUERIES.list),
     responses: {
-      200: { description: 'A page.', content: { 'application/json': { schema: reference('Keys') } } },
+      200: { description: 'A page of keys.', content: { 'application/json': { schema: reference('Keys') } } },
       ...problems(...asking),
     },
   },
@@ -217,8 +217,8 @@ const listPath: Json = {
 const batchPath: Json = {
   post: {
     operationId: 'batch',
-    summary: 'Several operations',
-    description: 'Not atomic, and in no order: each has a status of its own.',
+    summary: 'Execute a batch of operations',
+    description: 'Operations are neither atomic nor ordered, and each has its own status.',
     parameters: parametersOf(QUERIES.batch),
     requestBody: {
       required: true,
@@ -226,7 +226,7 @@ const batchPath: Json = {
     },
     responses: {
       200: {
-        description: 'One result an operation, in their order.',
+        description: 'One result per operation, in request order.',
         content: { 'application/json': { schema: reference('BatchAnswer') } },
       },
       ...problems('body-too-large', 'unsupported-media-type'),
@@ -237,9 +237,9 @@ const batchPath: Json = {
 const transactionsPath: Json = {
   post: {
     operationId: 'transact',
-    summary: 'Several operations as a whole',
+    summary: 'Execute operations atomically',
     description:
-      'All keys lie in one slot, as those with a common {tag} do. What operations expect is looked up first, in what was there before; if anything is otherwise nothing is written, and `failed` says which. Then they are done in their order.',
+      'All keys must be in one slot, for example through a common {tag}. Preconditions are evaluated first, against the state before the transaction. If any fails, nothing is written and `failed` lists the operations. Otherwise the operations run in order.',
     parameters: parametersOf(QUERIES.transaction),
     requestBody: {
       required: true,
@@ -247,7 +247,7 @@ const transactionsPath: Json = {
     },
     responses: {
       200: {
-        description: 'All is done. One result an operation, in their order.',
+        description: 'Committed. One result per operation, in request order.',
         content: { 'application/json': { schema: reference('TransactionAnswer') } },
       },
       ...problems(...writing, 'wrong-type'),
@@ -266,7 +266,7 @@ export function openApiDocument(parts: {
     info: {
       title: 'Dure: data API',
       version: parts.version,
-      description: 'A distributed key-value store: every node takes every request.',
+      description: 'A distributed key-value store: any node accepts any request.',
       license: { name: 'Apache-2.0', identifier: 'Apache-2.0' },
     },
     servers: [{ url: '/' }],
@@ -307,7 +307,7 @@ export function openApiDocument(parts: {
         basic: {
           type: 'http',
           scheme: 'basic',
-          description: 'A user and their password; without a name the default user.',
+          description: 'A user name and password. An empty name means the default user.',
         },
       },
     },

@@ -81,10 +81,10 @@ function changed(why: string): Problem {
 const changedSince = 'the key changed since it was read';
 /** The compare-and-set flag that requires a live value. */
 const ifAlive = bytesOf('X');
-const missing = 'the key is not there';
+const missing = 'the key does not exist';
 
 export const UNMATCHABLE: string =
-  'If-Match names no ETag of this key: weak ones (W/"…", which proxies that compress make of them) never match; send the Dure-Context of the answer in their place';
+  'If-Match has no ETag of this key: weak ETags (W/"…", which compressing proxies produce) never match; send the Dure-Context of the response instead';
 
 /** Returns true if the context is intact and belongs to this key. */
 function isOfKey(key: ByteString, context: Uint8Array): boolean {
@@ -112,7 +112,8 @@ async function contextOf(
   if (first === undefined) throw changed(UNMATCHABLE);
   if (others.length === 0) return first;
   if (isSiblings(options)) {
-    const words = 'under policy siblings If-Match is what the write has seen: expected one ETag, not several';
+    const words =
+      'under a siblings policy If-Match is the causal context of the write: expected one ETag, not several';
     throw new Problem('invalid', `${words}; nothing was written`, 'fail');
   }
   const { context } = await readVersions(node, key, options);
@@ -137,7 +138,7 @@ export async function putValue(
       return write(node, key, body, options);
     case 'absent': {
       const reply = await update(node, key, 'set', [value, bytesOf('N'), expiry], options);
-      if (reply === null) throw changed('the key is there already');
+      if (reply === null) throw changed('the key already exists');
       return;
     }
     case 'present': {
@@ -174,7 +175,7 @@ export async function deleteKey(
     case 'absent':
       throw new Problem(
         'invalid',
-        'a delete of a key that is not there does nothing; nothing was done',
+        'a delete cannot require that the key does not exist; nothing was done',
         'fail',
       );
     case 'present':

@@ -160,7 +160,7 @@ function prefixOfUrl(url: string): ByteString {
   if (!path.startsWith(POLICIES_PATH)) {
     throw new Problem(
       'no-such-page',
-      `a prefix stands behind ${POLICIES_PATH}, to the letter; nothing was done`,
+      `the path of a policy must start with exactly ${POLICIES_PATH}; nothing was done`,
     );
   }
   return pathDecoded(path.slice(POLICIES_PATH.length).split('?', 1)[0]!);
@@ -174,6 +174,6 @@ function policyOf({ headers, body }: FastifyRequest, n: number): Policy {
   const text = sentJson((body as Uint8Array | undefined) ?? BYTES_EMPTY);
   if (isJson(headers['content-type'])) return policyFromValue(parsedJson(text), n);
   if (/^text\/plain *(;|$)/i.test(headers['content-type'] ?? '')) return policyFromText(text, n);
-  const words = 'send a policy as application/json (words, or an object) or as text/plain (words)';
+  const words = 'send a policy as application/json (a string or an object) or as text/plain';
   throw new Problem('unsupported-media-type', `${words}; nothing was changed`, 'fail');
 }

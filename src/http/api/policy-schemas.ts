@@ -8,7 +8,7 @@ import { whole } from './schemas.ts';
 /** A JSON object in the document. */
 type Json = Readonly<Record<string, unknown>>;
 
-const database = whole(0, DATABASE_COUNT - 1, 'The database of the prefix; 0 if left out.').optional();
+const database = whole(0, DATABASE_COUNT - 1, 'The database of the prefix; defaults to 0.').optional();
 
 /** Accepts only the database of the prefix; other parameters are errors. */
 export const POLICY_QUERY: z.ZodType<{ readonly db?: number | undefined }> = z.strictObject({
@@ -30,11 +30,11 @@ const prefixFields = {
   prefixBase64: z
     .string()
     .optional()
-    .meta({ description: 'The prefix as base64, where its bytes are not UTF-8.' }),
+    .meta({ description: 'The prefix as base64, if it is not valid UTF-8.' }),
   db: z.int().optional().meta({ description: 'The database of the prefix, if it is not 0.' }),
 };
 const words = z.string().meta({
-  description: 'A policy in words: a preset, or both R= and W=, and what changes it.',
+  description: 'A policy string: a preset or both R= and W=, followed by optional modifiers.',
   example: 'PA/EC SIBLINGS TTL=15m',
 });
 const replicaCount = z.int().min(1).max(15);
@@ -57,18 +57,19 @@ const policy = z.object({
   ...prefixFields,
   ...shown,
   origin: z.enum(['default', 'config', 'run-time']).meta({
-    description: 'run-time: set on all nodes; else as the configuration of this node says.',
+    description:
+      'run-time: set on all nodes at run time. Otherwise the policy comes from the configuration of this node.',
   }),
   setAt: moment.optional(),
 });
 
 const known = z.object({
-  atRunTime: z.int().meta({ description: 'Policies that were set at run time.' }),
+  atRunTime: z.int().meta({ description: 'Number of policies that were set at run time.' }),
   changedAt: z.int().meta({
-    description: 'When the newest change known here was made, milliseconds since 1970; 0 if there was none.',
+    description: 'Unix time in milliseconds of the newest change known to this node; 0 if there is none.',
   }),
-  fingerprint: z.string().meta({ description: 'Equal at nodes that know the same changes.' }),
-  inForce: z.string().meta({ description: 'Equal at nodes that go by the same policies.' }),
+  fingerprint: z.string().meta({ description: 'Equal on nodes that have received the same changes.' }),
+  inForce: z.string().meta({ description: 'Equal on nodes that have the same policies in effect.' }),
 });
 
 const wish = z.union([
@@ -87,16 +88,18 @@ const wish = z.union([
 const change = z.object({
   ...prefixFields,
   policy: words.optional(),
-  acknowledged: z.array(z.string()).meta({ description: 'Nodes that made it durable and go by it.' }),
-  missed: z
+  acknowledged: z
     .array(z.string())
-    .meta({ description: 'Nodes that did not answer; they learn it when they are reached again.' }),
+    .meta({ description: 'Nodes that have persisted and applied the change.' }),
+  missed: z.array(z.string()).meta({
+    description: 'Nodes that did not respond. They receive the change when they are reachable again.',
+  }),
 });
 
 const plan = z.object({
   ...prefixFields,
-  now: z.object(shown).meta({ description: 'What such keys go by now.' }),
-  next: z.object(shown).optional().meta({ description: 'What was asked for; left out of a DELETE.' }),
+  now: z.object(shown).meta({ description: 'The current policy for the prefix.' }),
+  next: z.object(shown).optional().meta({ description: 'The requested policy; omitted for DELETE.' }),
 });
 
 export interface PolicySchemas {
@@ -110,8 +113,8 @@ export interface PolicySchemas {
 export const POLICY_SCHEMAS: PolicySchemas = {
   Policies: z.object({
     node: z.string(),
-    replicas: z.int().meta({ description: 'N.' }),
-    policies: z.array(policy).meta({ description: 'By prefix; the default first.' }),
+    replicas: z.int().meta({ description: 'The replication factor N.' }),
+    policies: z.array(policy).meta({ description: 'Sorted by prefix, so the default is first.' }),
     known: known.optional(),
   }),
   PolicyWish: wish,
@@ -124,7 +127,7 @@ const prefixParameter: Json = {
   in: 'path',
   required: true,
   description:
-    'The bytes that the keys begin with, percent-encoded (UTF-8 for text). Slashes may stand as they are; nothing at all for the default.',
+    'The key prefix, percent-encoded (UTF-8 for text). Slashes need not be encoded. Empty for the default policy.',
   schema: { type: 'string' },
 };
 
@@ -140,7 +143,7 @@ const planParameter: Json = {
   name: 'plan',
   in: 'query',
   required: false,
-  description: 'Change nothing, and answer what it would mean.',
+  description: 'Dry run: return the current and resulting policies without changing anything.',
   schema: { type: 'string', enum: ['true', 'false'] },
 };
 
@@ -156,7 +159,7 @@ export function policyPaths(
   query: readonly Json[],
 ): Json {
   const changed: Json = {
-    description: 'Durable at all nodes that were reached. With `plan`: what it would mean.',
+    description: 'The change is durable on all reachable nodes. With `plan`: the result of the dry run.',
     content: { 'application/json': { schema: { anyOf: [refTo('PolicyChange'), refTo('PolicyPlan')] } } },
   };
   const failing = problems(...asking, 'storage-full', 'body-too-large', 'unsupported-media-type');
@@ -164,9 +167,9 @@ export function policyPaths(
     '/v1/policies': {
       get: {
         operationId: 'listPolicies',
-        summary: 'The policies of key prefixes in force at this node',
+        summary: 'List the policies in effect on this node',
         parameters: query,
-        responses: { 200: { description: 'All of them.', content: jsonBody('Policies') }, ...problems() },
+        responses: { 200: { description: 'The policies.', content: jsonBody('Policies') }, ...problems() },
       },
     },
     '/v1/policies/{prefix}': {
@@ -174,7 +177,7 @@ export function policyPaths(
       put: {
         operationId: 'setPolicy',
         summary: 'Set the policy of a key prefix on all nodes',
-        description: 'Over what their configurations say. Kept over restarts.',
+        description: 'Overrides the configuration of each node, and persists across restarts.',
         parameters: [planParameter],
         requestBody: {
           required: true,
@@ -184,7 +187,7 @@ export function policyPaths(
       },
       delete: {
         operationId: 'unsetPolicy',
-        summary: 'Take back the policy that was set for a key prefix at run time',
+        summary: 'Unset the run-time policy of a key prefix',
         parameters: [planParameter],
         responses: { 200: changed, ...failing },
       },

@@ -184,13 +184,13 @@ export function problemOf(error: unknown): Problem | undefined {
     case 'FST_ERR_CTP_BODY_TOO_LARGE':
       return new Problem(
         'body-too-large',
-        'the body is larger than this page takes; nothing was done',
+        'the body exceeds the size limit of this route; nothing was done',
         'fail',
       );
     case 'FST_ERR_CTP_INVALID_MEDIA_TYPE':
-      return new Problem('unsupported-media-type', 'the content-type cannot be understood; nothing was done');
+      return new Problem('unsupported-media-type', 'the content-type is malformed; nothing was done');
     case 'FST_ERR_CTP_INVALID_CONTENT_LENGTH':
-      return new Problem('invalid', 'the body is not as long as content-length says; nothing was done');
+      return new Problem('invalid', 'the length of the body does not match content-length; nothing was done');
     default:
       // Any other client error that Fastify detects has a 4xx status.
       if (statusCode !== undefined && statusCode >= 400 && statusCode < 500) {

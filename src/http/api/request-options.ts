@@ -12,7 +12,11 @@ import type { UserNode } from './user-node.ts';
 export function ttlMsOf(ttl: string): number {
   const ms = timeMs(ttl);
   if (ms !== undefined && ms >= 1 && ms <= POLICY_TTL_MS_MAX) return ms;
-  throw new Problem('invalid', 'the time to live lies between 1ms and 36500d; nothing was written', 'fail');
+  throw new Problem(
+    'invalid',
+    'the time to live must be between 1ms and 36500d; nothing was written',
+    'fail',
+  );
 }
 
 /** Returns the wall-clock expiry time for a TTL, or 0 if there is none. @throws Problem `invalid` */
@@ -55,7 +59,7 @@ function timeoutOf({ timeout }: ConsistencyQuery): Pick<RequestOptions, 'timeout
   if (timeoutMs !== undefined && timeoutMs >= 1 && timeoutMs <= TIMEOUT_MS_MAX) return { timeoutMs };
   throw new Problem(
     'invalid',
-    `the timeout lies between 1ms and ${TIMEOUT_MS_MAX / 1000}s; nothing was done`,
+    `the timeout must be between 1ms and ${TIMEOUT_MS_MAX / 1000}s; nothing was done`,
   );
 }
 

@@ -145,15 +145,15 @@ const ttl = duration.meta({
 });
 const as = z
   .enum(['json', 'text', 'bytes'])
-  .meta({ description: 'What to show the value as, whatever Accept says.' });
+  .meta({ description: 'The representation of the value. Overrides Accept.' });
 const siblings = z
   .enum(['all', 'newest'])
-  .meta({ description: 'Of several siblings show all (300), or only the newest (200).' });
+  .meta({ description: 'If the key has siblings, return all (300) or only the newest (200).' });
 
 const consistency = {
   consistency: z.string().max(512).optional().meta({
     description:
-      'Policy of this request instead of the key’s own: PA/EL, PA/EC, PC/EL, PC/EC, or words such as R=2 W=2 STRICT.',
+      'Overrides the key’s policy for this request: PA/EL, PA/EC, PC/EL, PC/EC, or a string such as R=2 W=2 STRICT.',
     example: 'PC/EC',
   }),
   r: whole(1, 15, 'R: replicas a read waits for.').optional(),
@@ -161,11 +161,9 @@ const consistency = {
   quorum: z
     .enum(['strict', 'sloppy'])
     .optional()
-    .meta({ description: 'Whether only the key’s own replicas count.' }),
-  timeout: duration
-    .optional()
-    .meta({ description: 'How long the request may take, at most 30s.', example: '500ms' }),
-  db: whole(0, DATABASE_COUNT - 1, 'The database; 0 if left out.').optional(),
+    .meta({ description: 'strict: only the key’s replicas count. sloppy: fallback nodes count too.' }),
+  timeout: duration.optional().meta({ description: 'Request timeout, at most 30s.', example: '500ms' }),
+  db: whole(0, DATABASE_COUNT - 1, 'The database; defaults to 0.').optional(),
 };
 
 export interface Queries {
@@ -183,17 +181,17 @@ export const QUERIES: Queries = {
   put: z.strictObject({ ttl: ttl.optional(), ...consistency }),
   delete: z.strictObject(consistency),
   list: z.strictObject({
-    prefix: z.string().optional().meta({ description: 'Keys that begin with this.' }),
+    prefix: z.string().optional().meta({ description: 'Return only keys with this prefix.' }),
     prefixBase64: z
       .string()
       .optional()
-      .meta({ description: 'The same as base64, for bytes that are not UTF-8.' }),
+      .meta({ description: 'The prefix as base64, for bytes that are not UTF-8.' }),
     limit: whole(
       1,
       LIST_LIMIT_MAX,
-      'About how many keys; a page may hold fewer, none even, or a few more.',
+      'Approximate page size. A page may contain fewer keys, none, or a few more.',
     ).optional(),
-    cursor: z.string().max(64).optional().meta({ description: 'From the page before.' }),
+    cursor: z.string().max(64).optional().meta({ description: 'The cursor from the previous page.' }),
     ...consistency,
   }),
   batch: z.strictObject(consistency),
@@ -229,8 +227,8 @@ const getOperation = z.strictObject({
   siblings: siblings.optional(),
 });
 const conditionFields = {
-  ifMatch: z.string().optional().meta({ description: 'As the header If-Match.' }),
-  ifNoneMatch: z.literal('*').optional().meta({ description: 'Only if the key is not there.' }),
+  ifMatch: z.string().optional().meta({ description: 'Same as the If-Match header.' }),
+  ifNoneMatch: z.literal('*').optional().meta({ description: 'Requires that the key does not exist.' }),
 };
 const putOperation = z.strictObject({
   op: z.literal('put'),
@@ -248,32 +246,35 @@ const readOperation = z.strictObject({ op: z.literal('get'), ...keyFields, as: a
 const incrementOperation = z.strictObject({
   op: z.literal('increment'),
   ...keyFields,
-  by: z.int().optional().meta({ description: 'What is added; 1 if left out.' }),
+  by: z.int().optional().meta({ description: 'The increment; defaults to 1.' }),
   ...conditionFields,
 });
 const checkOperation = z
   .strictObject({ op: z.literal('check'), ...keyFields, ...valueFields, ...conditionFields })
-  .meta({ description: 'Changes nothing: the key is as ifMatch or ifNoneMatch says, or has this value.' });
+  .meta({
+    description:
+      'A precondition without a write: the key must satisfy ifMatch or ifNoneMatch, or have this value.',
+  });
 const field = z.string().meta({ description: 'The name of a field.' });
 const collectionOperations = [
   z
     .strictObject({ op: z.literal('set'), ...keyFields, field, ...valueFields })
-    .meta({ description: 'Sets a field of a hash; the others stay as they are.' }),
+    .meta({ description: 'Sets one field of a hash.' }),
   z
     .strictObject({ op: z.literal('unset'), ...keyFields, field })
     .meta({ description: 'Removes a field of a hash.' }),
   z
     .strictObject({ op: z.literal('push'), ...keyFields, ...valueFields })
-    .meta({ description: 'Adds a value to the end of a list; gives how many there are then.' }),
+    .meta({ description: 'Appends a value to a list, and returns the new length.' }),
   z
     .strictObject({ op: z.literal('shift'), ...keyFields, as: as.optional() })
-    .meta({ description: 'Takes the first value of a list.' }),
+    .meta({ description: 'Removes and returns the first element of a list.' }),
   z
     .strictObject({ op: z.literal('add'), ...keyFields, ...valueFields })
-    .meta({ description: 'Adds a value to a set; gives 1 if it is new, else 0.' }),
+    .meta({ description: 'Adds a value to a set; returns 1 if it is new, otherwise 0.' }),
   z
     .strictObject({ op: z.literal('remove'), ...keyFields, ...valueFields })
-    .meta({ description: 'Removes a value from a set; gives 1 if it was there, else 0.' }),
+    .meta({ description: 'Removes a value from a set; returns 1 if it was a member, otherwise 0.' }),
 ] as const;
 
 const problem = z.object({
@@ -284,17 +285,19 @@ const problem = z.object({
   code: z.string().meta({ description: 'Stable name of the error; docs/reference/http.md lists them.' }),
   outcome: z.enum(['fail', 'unknown', 'none']).meta({
     description:
-      'What became of the data. fail: nothing was written and never will be. unknown: it may have been written, or may be later. none: the request was a read.',
+      'The effect on the data. fail: nothing was written and never will be. unknown: it may have been written, or may be later. none: the request was a read.',
   }),
-  retryable: z.boolean().meta({ description: 'Sending it again may help and does no harm.' }),
+  retryable: z.boolean().meta({ description: 'Retrying the request is safe and may succeed.' }),
   failed: z
     .array(z.object({ operation: z.int(), detail: z.string() }))
     .optional()
-    .meta({ description: 'Of a transaction: the operations, from 0, for which nothing was written.' }),
+    .meta({ description: 'For a transaction: the operations that caused it to fail, by zero-based index.' }),
 });
 
 const batchAnswer = z.object({
-  status: z.int().meta({ description: 'The status that a request of its own would have had.' }),
+  status: z
+    .int()
+    .meta({ description: 'The status that the operation would have had as a separate request.' }),
   ...keyFields,
   etag: z.string().optional(),
   ...valueFields,
@@ -305,7 +308,9 @@ const batchAnswer = z.object({
 });
 
 const transactionAnswer = z.object({
-  status: z.int().meta({ description: 'The status that a request of its own would have had.' }),
+  status: z
+    .int()
+    .meta({ description: 'The status that the operation would have had as a separate request.' }),
   ...keyFields,
   ...valueFields,
 });
@@ -326,7 +331,7 @@ export const BODIES: Bodies = {
   siblings: z.object({ ...keyFields, context, siblings: z.array(z.object(version)) }),
   keys: z.object({
     keys: z.array(z.object(keyFields)),
-    cursor: z.string().nullable().meta({ description: 'For the next page; null after the last.' }),
+    cursor: z.string().nullable().meta({ description: 'The cursor of the next page; null after the last.' }),
   }),
   batch: z.strictObject({
     operations: z
@@ -335,7 +340,7 @@ export const BODIES: Bodies = {
       .max(BATCH_OPERATIONS_MAX),
   }),
   batchAnswer: z.object({
-    results: z.array(batchAnswer).meta({ description: 'One an operation, in their order.' }),
+    results: z.array(batchAnswer).meta({ description: 'One result per operation, in request order.' }),
   }),
   transaction: z.strictObject({
     operations: z
@@ -353,7 +358,7 @@ export const BODIES: Bodies = {
       .max(BATCH_OPERATIONS_MAX),
   }),
   transactionAnswer: z.object({
-    results: z.array(transactionAnswer).meta({ description: 'One an operation, in their order.' }),
+    results: z.array(transactionAnswer).meta({ description: 'One result per operation, in request order.' }),
   }),
 };
 

@@ -31,7 +31,7 @@ const weight = z
   .min(0.001)
   .max(1_000_000)
   .meta({ description: 'Its share of the data, relative to the others.' });
-const zone = memberId.meta({ description: 'What it fails together with.' });
+const zone = memberId.meta({ description: 'Its failure domain, such as a rack or availability zone.' });
 const ids = z.array(memberId).max(1024);
 
 const memberFields = {
@@ -41,7 +41,7 @@ const memberFields = {
     .min(1)
     .max(253)
     .regex(/^[^\s/\]]+$/, 'expected a host name or an address, without a port')
-    .meta({ description: 'What clients and the other nodes dial.' }),
+    .meta({ description: 'The host that clients and other nodes connect to.' }),
   respPort: port(0).default(0).meta({ description: 'Port for Redis clients; 0: none.' }),
   peerPort: port(1).meta({ description: 'Port for the other nodes.' }),
   httpPort: port(0).default(0).meta({ description: 'Port for HTTP; 0: none.' }),
@@ -57,17 +57,19 @@ export interface Join extends TopologyMember {
 export const MEMBER_ID: z.ZodType<string> = memberId;
 export const JOIN: z.ZodType<Join> = z.strictObject({
   ...memberFields,
-  cluster: memberId.optional().meta({ description: 'The cluster that is meant; another one refuses.' }),
+  cluster: memberId
+    .optional()
+    .meta({ description: 'The name of the cluster to join. Any other cluster rejects the request.' }),
 });
 export const REMOVE: z.ZodType<{ readonly ids?: readonly string[] | undefined }> = z.strictObject({
-  ids: ids.optional().meta({ description: 'More members that are gone with it.' }),
+  ids: ids.optional().meta({ description: 'Additional dead members to remove in the same change.' }),
 });
 export const REPLACE: z.ZodType<{ readonly member: TopologyMember }> = z.strictObject({
   member: z.strictObject(memberFields).meta({ description: 'The new member.' }),
 });
 export const WEIGHT: z.ZodType<{ readonly weight: number }> = z.strictObject({ weight });
 export const FORCE: z.ZodType<{ readonly gone: readonly string[] }> = z.strictObject({
-  gone: ids.min(1).meta({ description: 'Members that are lost for good.' }),
+  gone: ids.min(1).meta({ description: 'Members that are permanently lost.' }),
 });
 export const NOTHING: z.ZodType<object> = z.strictObject({});
 
@@ -81,7 +83,7 @@ const shownMember = z.object({
   id: z.string(),
   state: z.enum(['owning', 'joining', 'leaving', 'gone']).meta({
     description:
-      'owning: before and after the change under way. gone: the change goes on without asking it, and it has no address.',
+      'owning: a member both before and after the change in progress. gone: the change proceeds without it, and it has no address.',
   }),
   zone: z.string(),
   weight: z.number(),
@@ -89,19 +91,22 @@ const shownMember = z.object({
   respPort: count.optional(),
   peerPort: count.optional(),
   httpPort: count.optional(),
-  live: z.boolean().optional().meta({ description: 'Whether the node that answers hears it.' }),
+  live: z.boolean().optional().meta({ description: 'Whether the responding node can reach it.' }),
   ...shares,
-  next: z.object(shares).optional().meta({ description: 'After the change; left out while there is none.' }),
+  next: z
+    .object(shares)
+    .optional()
+    .meta({ description: 'Its shares after the change in progress, if there is one.' }),
 });
 
 const change = z.object({
   kind: z.enum(['join', 'leave', 'remove', 'replace', 'weight']),
-  id: z.int().meta({ description: 'Drawn by whoever asked.' }),
-  nodes: z.array(z.string()).meta({ description: 'Those that come, go, or weigh otherwise.' }),
-  gone: z.array(z.string()).meta({ description: 'Those that are gone for good.' }),
+  id: z.int().meta({ description: 'Chosen at random by the node that proposed the change.' }),
+  nodes: z.array(z.string()).meta({ description: 'The nodes that join, leave or change weight.' }),
+  gone: z.array(z.string()).meta({ description: 'The nodes that are permanently lost.' }),
   epoch: count.meta({ description: 'Its first epoch.' }),
   beganAt: z.string().meta({ format: 'date-time', example: '2026-11-21T12:00:00.000Z' }),
-  cancelled: z.literal(true).optional().meta({ description: 'It was given up.' }),
+  cancelled: z.literal(true).optional().meta({ description: 'Present if the change was cancelled.' }),
 });
 
 const moves = z.object({
@@ -112,9 +117,11 @@ const moves = z.object({
   bytes: count,
   bytesLeft: z.number().min(0).meta({ description: 'Estimated; 0 while it is not known.' }),
   bytesPerSecond: z.number().min(0),
-  bytesPerSecondMax: z.number().min(0).meta({ description: 'This node fetches no faster.' }),
-  waitsFor: z.array(z.string()).meta({ description: 'Members that cannot be reached and are waited for.' }),
-  strays: count.meta({ description: 'Partitions held here that belong to others now.' }),
+  bytesPerSecondMax: z.number().min(0).meta({ description: 'The rate limit for fetching on this node.' }),
+  waitsFor: z.array(z.string()).meta({ description: 'Unreachable members that block the change.' }),
+  strays: count.meta({
+    description: 'Partitions that moved to other members and still have orphaned rows on this node.',
+  }),
   rowsTotal: count,
   bytesTotal: count,
   partitionsCleaned: count,
@@ -123,9 +130,9 @@ const moves = z.object({
 const plan = z.object({
   node: z.string(),
   partitions: count,
-  copies: count.meta({ description: 'Replicas of partitions that are copied to nodes that lack them.' }),
-  bytes: count.meta({ description: 'Their size, estimated by what this node holds.' }),
-  msLeast: count.meta({ description: 'It takes at least so long, milliseconds.' }),
+  copies: count.meta({ description: 'Partition replicas that would be copied.' }),
+  bytes: count.meta({ description: 'Their size, estimated from the data on this node.' }),
+  msLeast: count.meta({ description: 'Lower bound on the duration, in milliseconds.' }),
   members: z.array(z.object({ id: z.string(), ...shares, next: z.object(shares), copies: count })),
   warnings: z.array(z.string()),
 });
@@ -133,7 +140,9 @@ const plan = z.object({
 const listOfIndices = z.array(count);
 const lists = z.object({
   ids: z.array(z.string()),
-  read: z.array(listOfIndices).meta({ description: 'A list a partition, as indices into ids.' }),
+  read: z
+    .array(listOfIndices)
+    .meta({ description: 'The preference list of each partition, as indices into ids.' }),
   other: z.array(listOfIndices).optional(),
 });
 
@@ -150,30 +159,29 @@ export interface TopologySchemas {
 /** Body schemas, by their names in the OpenAPI document. */
 export const TOPOLOGY_SCHEMAS: TopologySchemas = {
   Topology: z.object({
-    node: z.string().meta({ description: 'The node that answers.' }),
+    node: z.string().meta({ description: 'The responding node.' }),
     cluster: z.string(),
     epoch: z.int().min(1),
     phase: z.enum(['steady', 'enrol', 'copy', 'switch']).meta({
       description:
-        'enrol: newcomers are waited for. copy: what is to be moved is copied. switch: reads go to the new owners. steady: no change.',
+        'enrol: waiting for joining nodes. copy: copying the partitions that move. switch: reads go to the new replicas. steady: no change in progress.',
     }),
     partitions: z.int().min(1),
-    replicas: z.int().min(1).meta({ description: 'N as wanted.' }),
+    replicas: z.int().min(1).meta({ description: 'The configured replication factor N.' }),
     change: change
       .optional()
-      .meta({ description: 'The change under way; while steady, the one that led here.' }),
+      .meta({ description: 'The change in progress or, in phase steady, the last one.' }),
     members: z.array(shownMember),
     zones: z.array(z.object({ zone: z.string(), members: count, ...shares })),
-    moves: moves.meta({ description: 'Of the node that answers: ask every node for all of it.' }),
+    moves: moves.meta({
+      description: 'Rebalancing progress of the responding node. Query every node for the total.',
+    }),
     lists: lists.optional(),
-    warnings: z
-      .array(z.string())
-      .optional()
-      .meta({ description: 'Of a change: what whoever asked for it should know.' }),
+    warnings: z.array(z.string()).optional().meta({ description: 'Warnings about the requested change.' }),
     encoded: z
       .string()
       .optional()
-      .meta({ description: 'The whole epoch as nodes exchange it, base64: for a node that joins.' }),
+      .meta({ description: 'The topology in the peer wire format, as base64. Used by joining nodes.' }),
   }),
   TopologyPlan: plan,
   NodeJoin: JOIN,
@@ -214,12 +222,12 @@ function changing(
     operationId,
     summary,
     description,
-    parameters: [queryFlag('plan', 'Change nothing, and answer what would be moved.')],
+    parameters: [queryFlag('plan', 'Dry run: return what would move without changing anything.')],
     ...(body === undefined ? {} : { requestBody: { required, content: jsonBody(body) } }),
     responses: {
       200: {
         description:
-          'The first epoch of the change is chosen: it goes on by itself. With `plan`: what it would do.',
+          'The first epoch of the change is committed, and it continues in the background. With `plan`: the result of the dry run.',
         content: { 'application/json': { schema: { anyOf: [refTo('Topology'), refTo('TopologyPlan')] } } },
       },
       ...failing,
@@ -249,15 +257,15 @@ export function topologyPaths(problems: Problems, asking: readonly ProblemCode[]
     '/v1/topology': {
       get: {
         operationId: 'getTopology',
-        summary: 'The members, what each owns, and the change under way, as this node knows them',
-        description: 'Asks for no password.',
+        summary: 'Get the members, their partitions and the change in progress, as known to this node',
+        description: 'Needs no authentication.',
         security: [],
         parameters: [
-          queryFlag('lists', 'With the preference lists of all partitions.'),
-          queryFlag('encoded', 'With the whole epoch as nodes exchange it.'),
+          queryFlag('lists', 'Include the preference lists of all partitions.'),
+          queryFlag('encoded', 'Include the topology in the peer wire format.'),
         ],
         responses: {
-          200: { description: 'The epoch in force at this node.', content: jsonBody('Topology') },
+          200: { description: 'The current topology epoch of this node.', content: jsonBody('Topology') },
           ...openProblems,
         },
       },
@@ -265,19 +273,19 @@ export function topologyPaths(problems: Problems, asking: readonly ProblemCode[]
     '/v1/topology/cancel': {
       post: changing(
         'cancelChange',
-        'Give up the change under way',
+        'Cancel the membership change in progress',
         failing,
         undefined,
-        'Possible until all is copied (phases enrol and copy).',
+        'Possible until copying is complete (phases enrol and copy).',
       ),
     },
     '/v1/topology/force': {
       post: changing(
         'forceTopology',
-        'Go on after the majority of the members was lost for good',
+        'Force a new topology after a majority of the members is permanently lost',
         failing,
         'TopologyForce',
-        'Ask one node only. What only the lost members held is gone.',
+        'Send this to one node only. Data that only the lost members held is lost.',
       ),
     },
     ...memberPaths(failing),
@@ -294,41 +302,47 @@ function memberPaths(failing: Json): Json {
     '/v1/nodes': {
       post: changing(
         'joinNode',
-        'Take a node in',
+        'Add a node',
         failing,
         'NodeJoin',
-        'A node that is started with `join` asks this by itself. Twice is as good as once.',
+        'A node started with `join` sends this request itself. It is idempotent.',
       ),
     },
     '/v1/nodes/{id}/leave': ofMember(
-      changing('leaveNode', 'Let a member go', failing, undefined, 'It gives away what it holds, and ends.'),
+      changing(
+        'leaveNode',
+        'Decommission a member',
+        failing,
+        undefined,
+        'The member hands off its data and exits.',
+      ),
     ),
     '/v1/nodes/{id}/remove': ofMember(
       changing(
         'removeNode',
-        'Go on without a member that will not come back',
+        'Remove a dead member',
         failing,
         'NodeRemove',
-        'Its process must have ended. What it held is made anew from the other replicas.',
+        'Its process must be stopped. Its data is re-replicated from the other replicas.',
         false,
       ),
     ),
     '/v1/nodes/{id}/replace': ofMember(
       changing(
         'replaceNode',
-        'Put a new node in the place of a member that will not come back',
+        'Replace a dead member with a new node',
         failing,
         'NodeReplace',
-        'The process of the old one must have ended.',
+        'The process of the old member must be stopped.',
       ),
     ),
     '/v1/nodes/{id}/weight': ofMember(
       changing(
         'weighNode',
-        'Give a member another share of the data',
+        'Change the weight of a member',
         failing,
         'NodeWeight',
-        'Relative to the others.',
+        'The weight determines its share of the data, relative to the other members.',
       ),
       'put',
     ),

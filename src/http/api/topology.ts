@@ -140,7 +140,7 @@ function joinOf(request: FastifyRequest, node: UserNode): TopologyRequest {
   if (mute !== undefined) {
     throw new Problem(
       'invalid',
-      `${mute.id} has no port for other nodes: start it with ports.peer; nothing was done`,
+      `${mute.id} has no peer port: start it with ports.peer; nothing was done`,
       'fail',
     );
   }

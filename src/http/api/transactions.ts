@@ -167,13 +167,13 @@ function expectedSteps(key: ByteString, condition: Condition, at: number): reado
 }
 
 const details: Readonly<Partial<Record<StepWord, string>>> = {
-  EXISTS: 'the key is not there',
-  ABSENT: 'the key is there already',
+  EXISTS: 'the key does not exist',
+  ABSENT: 'the key already exists',
   VERSION: 'the key changed since it was read',
-  VALUE: 'the key has another value',
-  INCRBY: 'the value is no whole number, or the sum is beyond 64 bits',
+  VALUE: 'the key has a different value',
+  INCRBY: 'the value is not an integer, or the sum overflows 64 bits',
   GET: 'the key holds another type',
-  COMMAND: 'the key holds another type, or is put or deleted by an operation before',
+  COMMAND: 'the key holds another type, or an earlier operation puts or deletes it',
 };
 
 function refused(

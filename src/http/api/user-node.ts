@@ -209,7 +209,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
       told = this.#ask('dure.transact', ...words);
     } else {
       const command = commandOfUpdate.get(operation);
-      assert(command !== undefined, 'an update that no command stands for');
+      assert(command !== undefined, 'an update without an equivalent command');
       told = this.#ask(command, keyInDatabase(key), ...(command === 'set' ? [''] : []));
     }
     this.#node.update(key, operation, args, options, (error, reply, progress) => {

@@ -47,7 +47,7 @@ describe('POST /v1/nodes/:id/drain', () => {
       assert.deepEqual([words.status, words.code, words.outcome], [400, 'invalid', 'fail']);
       assert.match(words.detail, new RegExp(`http://127\\.0\\.0\\.1:${other.httpPort};`));
       const nobody = await problemOf(api.port, '/v1/nodes/n99/drain', { method: 'POST' });
-      assert.match(nobody.detail, /n99 is no member/);
+      assert.match(nobody.detail, /n99 is not a member/);
     }));
 
   it('takes no grace that no answer could wait for, and nothing it does not know', () =>

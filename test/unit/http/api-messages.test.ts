@@ -122,7 +122,7 @@ describe('messages over HTTP', () => {
         assert.equal(answer.status, 400);
         return ((await answer.json()) as { detail: string }).detail;
       };
-      assert.match(await detail('/v1/messages'), /say what to listen to/);
+      assert.match(await detail('/v1/messages'), /specify a channel or pattern/);
       assert.match(
         await detail(`/v1/messages?pattern=${'a'.repeat(1025)}`),
         /1025 bytes, and the limit is 1024/,

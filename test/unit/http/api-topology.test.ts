@@ -295,7 +295,7 @@ describe('changes of the topology', () => {
       api.node.topology = Topology.founding([{ ...members[0]!, peerPort: 0 }, ...members.slice(1)], read);
       const answer = await send(api, '/v1/nodes', { id: 'n4', host: 'four', peerPort: 2 });
       assert.equal(answer.status, 400);
-      assert.match(((await answer.json()) as { detail: string }).detail, /n1 has no port for other nodes/);
+      assert.match(((await answer.json()) as { detail: string }).detail, /n1 has no peer port/);
     }));
 
   it('tell the error of the node, and whether asking again helps', () =>

@@ -88,7 +88,10 @@ describe('a transaction over HTTP', () => {
         { op: 'delete', key: '{c}log' },
         { op: 'push', key: '{c}log', value: 2 },
       );
-      assert.match(String(refused.body.detail), /put or deleted by an operation before; nothing was written/);
+      assert.match(
+        String(refused.body.detail),
+        /an earlier operation puts or deletes it; nothing was written/,
+      );
     }));
 
   test('does what it is told in one request, and gives a result an operation', () =>
@@ -157,9 +160,9 @@ describe('a transaction over HTTP', () => {
       assert.equal(refused.body.code, 'precondition-failed');
       assert.equal(refused.body.outcome, 'fail');
       assert.deepEqual(refused.body.failed, [
-        { operation: 1, detail: 'the key has another value' },
-        { operation: 2, detail: 'the key is there already' },
-        { operation: 3, detail: 'the key is not there' },
+        { operation: 1, detail: 'the key has a different value' },
+        { operation: 2, detail: 'the key already exists' },
+        { operation: 3, detail: 'the key does not exist' },
         { operation: 4, detail: 'the key changed since it was read' },
       ]);
       assert.equal(stored(api, '{a}w'), undefined);
@@ -178,7 +181,7 @@ describe('a transaction over HTTP', () => {
       const etag = await etagOf(api, 'k');
       api.node.now += 1001;
       const late = await transact(api, { op: 'put', key: 'k', text: 'w', ifMatch: etag });
-      assert.deepEqual(late.body.failed, [{ operation: 0, detail: 'the key is not there' }]);
+      assert.deepEqual(late.body.failed, [{ operation: 0, detail: 'the key does not exist' }]);
     }));
 
   test('undoes all for a counter that is none', () =>
@@ -212,7 +215,7 @@ describe('what is no transaction', () => {
     [/'a' and 'b' do not: give them a common \{tag\}/, 400, { op: 'get', key: 'a' }, { op: 'get', key: 'b' }],
     [/expected one of value \(JSON\), text and base64/, 400, { op: 'check', key: 'a' }],
     [/expected one of value/, 400, { op: 'put', key: 'a' }],
-    [/exclude each other/, 400, { op: 'check', key: 'a', ifMatch: '*', ifNoneMatch: '*' }],
+    [/mutually exclusive/, 400, { op: 'check', key: 'a', ifMatch: '*', ifNoneMatch: '*' }],
     [/by: /, 400, { op: 'increment', key: 'a', by: 1.5 }],
     [/time to live/, 400, { op: 'put', key: 'a', text: '', ttl: '0s' }],
     [/never match/, 412, { op: 'check', key: 'a', ifMatch: 'W/"x"' }],
