@@ -1,6 +1,6 @@
 /**
- * The real clock. `wall` is what the operating system believes the date to be; `monotonic` counts from
- * the start of the process and never goes back. Its twin under simulation bends both.
+ * The system clock. `wall` is the operating system's time; `monotonic` counts from process start and never
+ * goes back. The simulator's clock can skew both.
  */
 
 import type { Clock } from '../ports/clock.ts';
@@ -17,7 +17,7 @@ export class SystemClock implements Clock {
     return this.#last;
   }
 
-  /** The driver asks for the time at every tick, so this is never much older. */
+  /** The driver reads `monotonic` on every tick, so this is at most about one tick old. */
   coarse(): number {
     return this.#last;
   }

@@ -1,23 +1,23 @@
 /**
- * A log in which one cause raises one alarm.
+ * A log wrapper that raises one alarm per cause.
  *
- * One fault is often told by several parts: a damaged table by the engine, the replica, the start and the comparison
- * with the peers; a row stamped too far ahead by each of a thousand writes. So only the first alarm of a cause goes
- * through. Within a minute of it others of the same cause are written as a `warn` that names the first (`follows`), the
- * same event over again is only counted, and the count is told when the minute is over (`alarm-repeated`). Nothing else
- * is touched.
+ * Several components often report the same fault: a damaged SSTable is reported by the engine, the replica,
+ * startup and anti-entropy, and a timestamp too far ahead by each of a thousand writes. Only the first alarm
+ * of a cause passes through. For the next minute, other events with that cause become a `warn` that names the
+ * first (`follows`). Repeats of an event are only counted, and logged as `alarm-repeated` when the minute
+ * ends. Other levels pass unchanged.
  */
 
 import type { Clock } from '../ports/clock.ts';
 import type { Log, LogFields, LogLevel } from '../ports/log.ts';
 
-/** For so long alarms of one cause are one, milliseconds. */
+/** The window in which alarms with the same cause are deduplicated. */
 export const FOLD_MS = 60_000;
 
-/** Causes that are followed at a time: past it every alarm goes through. */
+/** Maximum number of causes tracked at once. Alarms with further causes all pass through. */
 const causesMax = 256;
 
-/** Events that tell of one thing, each from where it stands. Any other is a cause of its own. */
+/** Events that report the same fault from different components. Any other event is its own cause. */
 const causeOfEvent: ReadonlyMap<string, string> = new Map([
   ['storage-failed', 'storage'],
   ['storage-failed-exit', 'storage'],
@@ -29,7 +29,7 @@ const causeOfEvent: ReadonlyMap<string, string> = new Map([
 interface Cause {
   readonly event: string;
   readonly at: number;
-  /** Alarms that were only counted, by event. */
+  /** Number of suppressed alarms, by event. */
   readonly repeated: Map<string, number>;
 }
 
@@ -53,14 +53,14 @@ export class FoldedLog implements Log {
     else this.#log.write(level, event, fields);
   }
 
-  /** Tells what was counted so far, and writes out what is buffered: before the process ends. */
+  /** Logs the pending counts and writes out buffered lines. Called before the process exits. */
   flush(): void {
     this.#forget(Number.POSITIVE_INFINITY);
     this.#log.flush?.();
   }
 
   #alarm(event: string, fields: LogFields | undefined): void {
-    // Of two members that give cause for alarm neither hides the other, nor of two kinds of keys.
+    // Alarms about different peers or key prefixes must not suppress each other.
     const name = `${causeOfEvent.get(event) ?? event} ${fields?.peer ?? fields?.target ?? fields?.prefix ?? ''}`;
     const cause = this.#causes.get(name);
     if (cause === undefined) {
@@ -75,10 +75,10 @@ export class FoldedLog implements Log {
     if (times === undefined) this.#log.write('warn', event, { ...fields, follows: cause.event });
   }
 
-  /** Causes whose first alarm was at `until` or before are over. */
+  /** Ends the window of every cause whose first alarm was at or before `until`. */
   #forget(until: number): void {
     for (const [name, { at, repeated }] of this.#causes) {
-      // In the order of their first alarms: those that follow are younger.
+      // The map is ordered by first alarm, so the remaining causes are newer.
       if (at > until) return;
       this.#causes.delete(name);
       for (const [event, times] of repeated) {

@@ -1,37 +1,37 @@
 /**
- * The driver: ends the turns of a node in production (the turn port, `src/ports/turn.ts`), and ticks it.
+ * The production driver: ticks a node and ends its event-loop iterations (`src/ports/turn.ts`).
  *
- * Whoever has something to flush calls `wake`; `setImmediate` lets every input that is already there (sockets that
- * became readable together, storage completions) be handled first; then the node ends its turn once, and the servers
- * write out their replies once. What that causes belongs to the next turn.
+ * A component with buffered output calls `wake`. `setImmediate` lets all pending input (readable sockets,
+ * storage completions) be handled first; then the node ends the iteration, and the servers write out their
+ * replies, once each. Work caused by that belongs to the next iteration.
  *
- * It measures how late the ticks are: an event loop that lags is how an overloaded or frozen process looks from
- * inside. While the node is quiet it ticks less often: waking up is nearly all that an idle node costs.
+ * The driver measures event-loop lag, which is how a process notices that it is overloaded or was paused. It
+ * ticks an idle node less often, because wake-ups are nearly all of an idle node's cost.
  */
 
 import { assert } from '../base/assert.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Turn } from '../ports/turn.ts';
 
-/** What is driven: a node. */
+/** The part of a node that the driver calls. */
 export interface Driven {
   endTurn(): void;
   tick(): void;
-  /** Nothing is under way that ticks bring forward, so that they may come less often. */
+  /** True if no work in progress depends on ticks, so they may be less frequent. */
   readonly isQuiet: boolean;
 }
 
 export interface DriverOptions {
   readonly clock: Clock;
-  /** Between ticks, milliseconds. */
+  /** Tick interval. */
   readonly tickMs?: number;
-  /** Between ticks while the node is quiet, milliseconds: not less than `tickMs`. */
+  /** Tick interval while the node is idle; at least `tickMs`. */
   readonly quietTickMs?: number;
 }
 
-/** Ticks that are late by less are not told of, milliseconds. */
+/** Minimum tick delay that is reported to `onLate`. */
 const lateToldMs = 10;
-/** Quiet ticks in a row after which they come less often. */
+/** Number of consecutive idle ticks after which the longer interval applies. */
 const quietTicks = 4;
 
 export class NodeDriver implements Turn {
@@ -44,14 +44,14 @@ export class NodeDriver implements Turn {
   #scheduled = false;
   #stopped = false;
   #timer: ReturnType<typeof setInterval> | undefined = undefined;
-  /** Between ticks now. */
+  /** The current tick interval. */
   #intervalMs = 0;
   #quietTicks = 0;
   #tickAt = 0;
   #lateMs = 0;
   #lagMs = 0;
   #turns = 0;
-  /** Is told how late a tick came, if that is worth it, milliseconds. */
+  /** Called with the delay of a tick that was at least `lateReportMs` late. */
   onLate: ((milliseconds: number) => void) | undefined;
 
   constructor(options: DriverOptions) {
@@ -61,17 +61,17 @@ export class NodeDriver implements Turn {
     this.#run = () => this.#endTurn();
   }
 
-  /** How late the latest tick came, milliseconds. */
+  /** Delay of the latest tick. */
   get lateMs(): number {
     return this.#lateMs;
   }
 
-  /** How late ticks come, milliseconds: an average over about the last 20. */
+  /** Event-loop lag: a moving average of the delay over about 20 ticks. */
   get lagMs(): number {
     return this.#lagMs;
   }
 
-  /** Turns ended since start. */
+  /** Number of iterations ended since startup. */
   get turns(): number {
     return this.#turns;
   }
@@ -82,12 +82,12 @@ export class NodeDriver implements Turn {
     setImmediate(this.#run);
   }
 
-  /** Runs `flush` at the end of each turn, after the node's own: a server writing its replies. */
+  /** Runs `flush` at the end of each iteration, after the node. Servers use it to write out replies. */
   onTurnEnd(flush: () => void): void {
     this.#flushes.push(flush);
   }
 
-  /** Begins to drive. The tick does not keep the process alive by itself: open ports do. */
+  /** Starts driving `node`. The timer does not keep the process alive; open ports do. */
   start(node: Driven): void {
     assert(this.#node === undefined, 'a driver drives one node');
     this.#node = node;
@@ -95,7 +95,7 @@ export class NodeDriver implements Turn {
     if (!this.#scheduled) this.wake();
   }
 
-  /** Ends the ticks and the turns; a turn that was asked for is still run. */
+  /** Stops ticks and iterations. An iteration that is already scheduled still runs. */
   stop(): void {
     if (this.#scheduled) this.#endTurn();
     this.#stopped = true;
@@ -103,14 +103,14 @@ export class NodeDriver implements Turn {
   }
 
   #endTurn(): void {
-    // Cleared first: what the turn itself causes is a reason for the next one.
+    // Cleared first, so that work caused by this iteration schedules the next one.
     this.#scheduled = false;
     if (this.#node === undefined || this.#stopped) return;
     this.#turns += 1;
     this.#node.endTurn();
     for (const flush of this.#flushes) flush();
     if (this.#intervalMs === this.#tickMs || this.#node.isQuiet) return;
-    // A tick that is overdue will not come any more.
+    // Restarting the timer drops an overdue tick, so record its delay now.
     this.#noteLateness();
     this.#tickEvery(this.#tickMs);
   }

@@ -1,10 +1,8 @@
 /**
- * The log port on pino: one JSON object a line for machines, or a coloured line for a person at a
- * terminal.
+ * The log port on pino: one JSON object per line, or colored text for a terminal.
  *
- * An `alarm` is an error with `alarm: true`, so that a rule in a log system can find it. Lines are
- * written synchronously: Dure logs events, not requests, and the last lines before a crash are the
- * ones that matter.
+ * An `alarm` is an error with `alarm: true`, so that an alerting rule can match it. Lines are written
+ * synchronously: Dure logs events, not requests, and the last lines before a crash matter most.
  */
 
 import { type DestinationStream, type Logger, pino, stdTimeFunctions } from 'pino';
@@ -17,11 +15,11 @@ export interface PinoLogOptions {
   readonly level: LogLevelMin;
   /** `auto`: pretty when the output is a terminal, JSON otherwise. */
   readonly format: LogFormat;
-  /** Stands in every line, as `node`. */
+  /** Included in every JSON line as `node`. */
   readonly nodeId: string;
-  /** File descriptor to write to; 1 (standard output) if left out. */
+  /** File descriptor to write to. Defaults to 1 (standard output). */
   readonly descriptor?: number;
-  /** Colours in pretty lines; by default when the output is a terminal. */
+  /** Whether pretty lines are colored. Defaults to true on a terminal. */
   readonly colors?: boolean;
 }
 
@@ -42,7 +40,7 @@ export class PinoLog implements Log {
     const terminal = process.stdout.isTTY === true && descriptor === 1;
     const pretty = options.format === 'pretty' || (options.format === 'auto' && terminal);
     const file = pino.destination({ dest: descriptor, sync: true });
-    // The reader of the output may go away before this process does: that is no reason to crash.
+    // The reader of the output may exit first, which must not crash this process.
     file.on('error', () => {});
     const stream = pretty ? await prettyStream(file, options.colors ?? terminal) : file;
     const base = pretty ? undefined : { node: options.nodeId };
@@ -64,14 +62,14 @@ export class PinoLog implements Log {
     else this.#logger[level](fields, event);
   }
 
-  /** Writes out what is buffered: before the process ends. */
+  /** Writes out buffered lines. Called before the process exits. */
   flush(): void {
     (this.#stream as { flushSync?: () => void }).flushSync?.();
   }
 }
 
 async function prettyStream(destination: DestinationStream, colorize: boolean): Promise<DestinationStream> {
-  // Loaded only where somebody looks.
+  // Loaded only when needed.
   const { default: pretty } = await import('pino-pretty');
   return pretty({
     destination: destination as unknown as NodeJS.WritableStream,

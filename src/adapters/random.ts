@@ -1,6 +1,6 @@
 /**
- * Secure randomness. A call into the system's generator costs microseconds, so it fills a pool of
- * 1024 numbers at a time and hands them out one by one.
+ * Cryptographically secure random numbers. A call to the system's generator costs microseconds, so it fills a
+ * pool of 1,024 numbers at a time.
  */
 
 import { randomFillSync } from 'node:crypto';
@@ -16,7 +16,7 @@ export class SecureRandom implements Random {
       this.#next = 0;
     }
     const number = this.#pool[this.#next]!;
-    // A number handed out is not kept: a dump of this memory tells nothing about the past.
+    // Erase the number, so that a memory dump does not reveal past output.
     this.#pool[this.#next++] = 0;
     return number;
   }

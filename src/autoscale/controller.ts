@@ -1,21 +1,19 @@
 /**
- * The controller: looks at the load again and again, and decides whether the cluster should have a node more, a
- * node less, or stay as it is. A machine: it is given what was seen and when, and answers.
+ * The autoscaling controller: decides from each observation of the load whether to add a node, remove one, or
+ * hold. It is a state machine without I/O.
  *
- * A node is added when a target has been exceeded for a while. One is taken away only if the others would stay well
- * within their targets without it, and after a much longer while. After each change, whoever made it, nothing is
- * decided for a time (the cool-down), because the load of a cluster that is moving data says little.
+ * A node is added when a target has been exceeded for a while. One is removed only after a much longer time,
+ * and only if the others would stay well within their targets. Any topology change, whoever made it, starts a
+ * cooldown, because the load during rebalancing is not representative.
  *
- * ```
- *  load of a node / target
- *   1.0 ┄┄┄┄┄┄┄┄┄┄┄┄  above for growAfterMs: one node more
- *        in the band: nothing
- *   0.7 ┄┄┄┄┄┄┄┄┄┄┄┄  spread over one node less, still below for shrinkAfterMs: one node less
- * ```
+ *   load per node / target
+ *    1.0 ┄┄┄┄┄┄┄┄┄┄┄┄  above for growAfterMs: add a node
+ *         in the band: hold
+ *    0.7 ┄┄┄┄┄┄┄┄┄┄┄┄  below with one node fewer, for shrinkAfterMs: remove a node
  *
- * Why it cannot flap: after a node more, spreading the load over one node less is the load that was above 1.0; it
- * must fall by the width of the band before that node goes again. And between two decisions to change lies a
- * whole cool-down, counted from the end of the change. What is not known is never taken for little load.
+ * The hysteresis prevents flapping. After a node is added, the load with one node fewer is the load that
+ * exceeded 1.0, so it must fall by the width of the band before that node is removed. Two changes are also a
+ * full cooldown apart, counted from the end of the first. Unknown load is never treated as low load.
  */
 
 import { durationWords, plural } from '../base/words.ts';
@@ -32,12 +30,12 @@ import {
 import type { AutoscaleSettings } from './settings.ts';
 
 const entriesMax = 500;
-/** Of a founding configuration, which no change led to. */
+/** The bootstrap epoch, which is not the result of a change. */
 const foundingEpoch = 1;
-/** What could not be begun is tried again after this, or after a cool-down if that is shorter. */
+/** A change that failed to start is retried after this time, or after the cooldown if that is shorter. */
 const retryMs = 30_000;
 
-/** What is decided, before it is dressed up as a `Decision`. */
+/** The core of a `Decision`, without the observation's details. */
 interface Verdict {
   readonly action: Action;
   readonly code: DecisionCode;
@@ -51,9 +49,9 @@ export class Controller {
   readonly settings: AutoscaleSettings;
   readonly log: DecisionLog = new DecisionLog(entriesMax);
   #epoch: number | undefined;
-  /** From when on the cool-down is counted; -Infinity when there was no change. */
+  /** Start of the cooldown; -Infinity if there was no change. */
   #coolFrom: number = Number.NEGATIVE_INFINITY;
-  /** Since when a target is exceeded, and since when there is a node too many. */
+  /** Since when a target has been exceeded, and since when a node has been surplus. */
   #aboveSince: number | undefined;
   #belowSince: number | undefined;
   #failure: { readonly at: number; readonly words: string } | undefined;
@@ -63,9 +61,10 @@ export class Controller {
   }
 
   /**
-   * Decides. A decision other than `hold` is given once: it is for the caller to carry it out, and to say
-   * `failed` if it could not be begun.
-   * @param now milliseconds, never less than before.
+   * Returns the decision for an observation. `grow` and `shrink` are returned once: the caller executes them,
+   * and calls `failed` if the change could not be started.
+   *
+   * @param now monotonic time in milliseconds
    */
   observe(now: number, observation: Observation): Decision {
     const { epoch, nodes } = observation;
@@ -86,7 +85,7 @@ export class Controller {
     return decision;
   }
 
-  /** What was decided could not be begun: nothing has changed, and it is decided anew in a while. */
+  /** Records that the decided change could not be started. The controller decides again after a delay. */
   failed(now: number, words: string): void {
     this.#failure = { at: now, words };
     this.#coolFrom = Number.NEGATIVE_INFINITY;
@@ -109,10 +108,10 @@ export class Controller {
     return this.#paused(now) ?? this.#decide(now, observation, measures);
   }
 
-  /** A change by anybody begins the cool-down, and it is counted from the moment nothing is under way any more. */
+  /** Restarts the cooldown on any topology change, so that it counts from the end of the change. */
   #noticeChange(now: number, epoch: number, underWay: string): void {
     const isFirst = this.#epoch === undefined;
-    // Of a change before this controller's time nobody says when it ended: it may have been a moment ago.
+    // A change from before this controller started may have ended just now.
     const changed = isFirst ? epoch > foundingEpoch : epoch !== this.#epoch;
     this.#epoch = epoch;
     if (changed || underWay !== '') this.#settleDown(now);
@@ -129,7 +128,9 @@ export class Controller {
     this.#belowSince = undefined;
   }
 
-  /** Keeps the times since when there are too few or too many. They run on through a cool-down. */
+  /**
+   * Tracks since when the load has been above or below the band. These timers keep running during a cooldown.
+   */
   #watch(now: number, { nodes }: Observation, measures: readonly Measure[]): void {
     const isAbove = worstOf(measures) !== undefined;
     this.#aboveSince = isAbove ? (this.#aboveSince ?? now) : undefined;

@@ -1,6 +1,6 @@
 /**
- * What the controller decided and why, bounded: the newest entries, one for each change of mind. A controller
- * that looks every few seconds says the same for hours; what a reader wants is when it began to say so.
+ * A bounded log of the controller's decisions and their reasons. The controller repeats the same decision
+ * every few seconds for hours, so only changes are recorded.
  */
 
 import type { Measure } from './load.ts';
@@ -8,17 +8,19 @@ import type { Measure } from './load.ts';
 export type Action = 'grow' | 'shrink' | 'hold';
 
 /**
- * - `unknown`: nobody tells the topology, or too few tell their load.
- * - `under-way`, `cooling-down`: a change goes on, or ended a short while ago.
- * - `obstacle`: a change cannot be made now: it would wait for a member that cannot be reached.
- * - `in-band`: neither too few nor too many.
- * - `above`, `below`: too few or too many, but not for long enough yet.
- * - `at-ceiling`, `at-floor`: a node more or less is not allowed.
- * - `samples-missing`: there may be too many; not every node tells.
- * - `none-removable`: too many, and none of them can be taken away.
- * - `failed`: what was asked for could not be begun; it is tried again.
- * - `below-floor`: there are fewer nodes than the floor.
- * - `load`: the load asks for it.
+ * The reason for a decision:
+ *
+ * - `unknown`: no node reports the topology, or too few report their load.
+ * - `under-way`, `cooling-down`: a change is in progress, or ended recently.
+ * - `obstacle`: a change would block on an unreachable member.
+ * - `in-band`: the cluster has the right size.
+ * - `above`, `below`: the load is outside the band, but not yet for long enough.
+ * - `at-ceiling`, `at-floor`: the maximum or minimum size prevents a change.
+ * - `samples-missing`: a node may be surplus, but not every node reports its load.
+ * - `none-removable`: a node is surplus, but none can be removed.
+ * - `failed`: the change could not be started and will be retried.
+ * - `below-floor`: the cluster is below its minimum size.
+ * - `load`: the load requires the change.
  */
 export type DecisionCode =
   | 'unknown'
@@ -37,15 +39,15 @@ export type DecisionCode =
   | 'load';
 
 export interface Decision {
-  /** Of the clock that the observation was given with, milliseconds. */
+  /** The time passed with the observation, in milliseconds. */
   readonly at: number;
   readonly action: Action;
   readonly code: DecisionCode;
-  /** Whom to take away; empty unless it is `shrink`. */
+  /** The node to decommission; empty unless the action is `shrink`. */
   readonly node: string;
-  /** In words, with the figures that led to it. */
+  /** A readable explanation, with the measurements behind it. */
   readonly reason: string;
-  /** Members. */
+  /** Number of members. */
   readonly nodes: number;
   readonly epoch: number | undefined;
   readonly measures: readonly Measure[];
@@ -56,7 +58,7 @@ export class DecisionLog {
   #entries: Decision[] = [];
   #about = '';
 
-  /** @param entriesMax older ones are forgotten. */
+  /** @param entriesMax older entries are dropped */
   constructor(entriesMax: number) {
     this.#entriesMax = entriesMax;
   }
@@ -67,9 +69,10 @@ export class DecisionLog {
   }
 
   /**
-   * Takes a decision down if it, or the reason for it, is not that of the one before.
-   * @param about what the reason is about, beyond its code: the same text is the same reason.
-   * @returns whether it was new.
+   * Appends a decision unless it repeats the previous one for the same reason.
+   *
+   * @param about distinguishes reasons that share a code
+   * @returns true if the decision was appended
    */
   add(decision: Decision, about: string): boolean {
     const last = this.#entries.at(-1);

@@ -1,58 +1,58 @@
 /**
- * The load: what was seen of the nodes at one moment, held against the targets.
+ * Compares the observed load of the nodes with the targets.
  *
- * Operations, CPU and rows spread over all nodes, so the question before a node is taken away is what each of the
- * others would carry then. Latency does not spread: it only says whether there is too much load.
+ * Operations, CPU and data are spread over all nodes, so before a node is removed they are projected onto the
+ * remaining ones. Latency cannot be projected and is used unchanged.
  */
 
 import { bytesWords, countWords } from '../base/words.ts';
 import type { AutoscaleSettings } from './settings.ts';
 
-/** A node since the sample before. Undefined is what nobody knows. */
+/** A node's load since the previous sample. Unknown values are undefined. */
 export interface NodeLoad {
   readonly id: string;
   readonly zone: string;
-  /** Operations a second it coordinated. */
+  /** Operations coordinated per second. */
   readonly operations: number | undefined;
-  /** Cores its process was busy with: seconds of CPU a second. */
+  /** Cores in use: CPU seconds per second. */
   readonly cpu: number | undefined;
-  /** 99th percentile of the latency of its commands, milliseconds; 0 when it had none. */
+  /** p99 command latency; 0 if there were no commands. */
   readonly p99Ms: number | undefined;
-  /** What its storage holds. */
+  /** Bytes in storage. */
   readonly diskBytes: number | undefined;
 }
 
-/** The cluster at one moment. */
+/** A snapshot of the cluster. */
 export interface Observation {
-  /** Of the topology; undefined while nobody tells it. */
+  /** The topology epoch; undefined while no node reports it. */
   readonly epoch: number | undefined;
   /** Every member. */
   readonly nodes: readonly NodeLoad[];
-  /** Copies of a row (N). */
+  /** The replication factor (N). */
   readonly replicas: number;
-  /** What is changing now, in words: nothing is decided meanwhile. Empty when nothing is. */
+  /** Describes the change in progress, during which the controller holds. Empty if there is none. */
   readonly underWay: string;
-  /** How far that is, in words; it may be another at each look. */
+  /** Describes the progress of that change; may differ in every observation. */
   readonly progress: string;
-  /** What keeps a change from being made now, in words; empty for nothing. */
+  /** Describes what prevents a change now. Empty if nothing does. */
   readonly obstacle: string;
-  /** Members that can be taken away, the oldest first. */
+  /** Members that may be removed, oldest first. */
   readonly removable: readonly string[];
 }
 
 export type MeasureName = 'operations' | 'cpu' | 'p99' | 'disk';
 
-/** One figure of all nodes, and how it stands to its target. */
+/** One metric aggregated over all nodes, and its ratio to the target. */
 export interface Measure {
   readonly name: MeasureName;
-  /** Of a node: the mean; of `p99` the node in the middle, of `disk` the fullest. NaN when nobody told. */
+  /** The mean per node; the median for `p99` and the maximum for `disk`. NaN if no node reported. */
   readonly value: number;
   readonly target: number;
-  /** Nodes that told it. */
+  /** Number of nodes that reported it. */
   readonly told: number;
-  /** `value / target`: above 1, a node is missing. NaN when too few told. */
+  /** `value / target`; above 1, another node is needed. NaN if too few nodes reported. */
   readonly ratio: number;
-  /** The same with one node less. NaN unless every node told. */
+  /** The ratio projected for one node fewer. NaN unless every node reported. */
   readonly ratioOneLess: number;
 }
 
@@ -61,7 +61,7 @@ interface Kind {
   readonly target: (settings: AutoscaleSettings) => number;
   readonly read: (node: NodeLoad) => number | undefined;
   readonly sum: (values: readonly number[]) => number;
-  /** Whether fewer nodes carry more of it each. */
+  /** True if the value per node rises when there are fewer nodes. */
   readonly spreads: boolean;
 }
 
@@ -91,13 +91,13 @@ const kinds: readonly Kind[] = [
     name: 'disk',
     target: (settings) => settings.diskTargetBytes,
     read: (node) => node.diskBytes,
-    // A full disk refuses writes, whatever the others have left.
+    // A full disk rejects writes, however much space the others have.
     sum: (values) => Math.max(...values),
     spreads: true,
   },
 ];
 
-/** Every measure that has a target. */
+/** Computes every measure that has a target. */
 export function measuresOf(nodes: readonly NodeLoad[], settings: AutoscaleSettings): readonly Measure[] {
   return kinds
     .filter(({ target }) => target(settings) > 0)
@@ -110,7 +110,7 @@ function measureOf(nodes: readonly NodeLoad[], kind: Kind, target: number): Meas
   const told = values.length;
   const value = told === 0 ? Number.NaN : sum(values);
   const count = nodes.length;
-  // Half of the nodes may be the slow half: more than that must have told.
+  // Require a majority, because the nodes that reported may be unrepresentative.
   const ratio = 2 * told > count ? value / target : Number.NaN;
   const factor = spreads ? count / (count - 1) : 1;
   const ratioOneLess = told === count && count > 1 ? ratio * factor : Number.NaN;
@@ -121,12 +121,12 @@ function mean(values: readonly number[]): number {
   return values.reduce((sum, value) => sum + value, 0) / values.length;
 }
 
-/** The lower one of the middle two, where there are two. */
+/** Returns the median; of an even count, the lower one. */
 function middle(values: readonly number[]): number {
   return values.toSorted((a, b) => a - b)[Math.floor((values.length - 1) / 2)]!;
 }
 
-/** The measure that is furthest above its target; undefined when none is above. */
+/** Returns the measure furthest above its target, or undefined if none is above. */
 export function worstOf(measures: readonly Measure[]): Measure | undefined {
   let worst: Measure | undefined;
   for (const measure of measures) {
@@ -135,7 +135,7 @@ export function worstOf(measures: readonly Measure[]): Measure | undefined {
   return worst;
 }
 
-/** The measure that would be fullest with one node less; undefined when one of them cannot be told. */
+/** Returns the measure with the highest ratio for one node fewer, or undefined if any ratio is unknown. */
 export function fullestOneLess(measures: readonly Measure[]): Measure | undefined {
   let fullest: Measure | undefined;
   for (const measure of measures) {
@@ -145,7 +145,7 @@ export function fullestOneLess(measures: readonly Measure[]): Measure | undefine
   return fullest;
 }
 
-/** A value of a measure for people: `1,204 operations/s`, `0.73 cores`. */
+/** Formats a value, such as `1,204 operations/s` or `0.73 cores`. */
 export function valueWords(name: MeasureName, value: number): string {
   if (Number.isNaN(value)) return 'unknown';
   if (name === 'operations') return `${countWords(value)} operations/s`;
@@ -155,8 +155,8 @@ export function valueWords(name: MeasureName, value: number): string {
 }
 
 /**
- * Which node to give away: of those that can be taken, one of the zone with the most nodes, so that the replicas
- * can still be spread; of these the last, which joined last and has had the least time to grow old.
+ * Chooses the node to decommission: the newest removable node in the largest zone, so that replicas can still
+ * be spread across zones.
  */
 export function leaverOf({ nodes, removable }: Observation): string | undefined {
   const sizes = new Map<string, number>();

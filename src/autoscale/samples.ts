@@ -1,41 +1,41 @@
 /**
- * What a node counts, as its metrics page tells it, and what two such pages a while apart say of its load.
+ * Parses a node's metrics, and derives its load from two successive readings.
  *
- * Counters only ever rise: what happened in between is the difference of two readings. One that is lower than last time
- * belongs to a process that was started again, and nothing can be said until the next reading. The time in between is
- * told by the page itself (how long the process runs), so a page that comes late does no harm.
+ * Counters only increase, so the load is the difference between readings. A lower value means that the
+ * process restarted, and the load is unknown until the next reading. The elapsed time comes from the reported
+ * uptime, so a delayed response does not distort rates.
  */
 
 import type { NodeLoad } from './load.ts';
 
-/** A bucket of a histogram: how many were at most as large as `bound`. */
+/** A cumulative histogram bucket: the number of observations at or below `bound`. */
 export interface Bucket {
   readonly bound: number;
   readonly count: number;
 }
 
-/** What is taken from a metrics page. Undefined where the page does not have it. */
+/** The values read from one scrape. Missing metrics are undefined. */
 export interface Reading {
   readonly uptimeSeconds: number | undefined;
-  /** Reads, writes and updates since its start, without those it sent on to another node. */
+  /** Reads, writes and updates since startup, excluding those forwarded to another node. */
   readonly operations: number | undefined;
   readonly cpuSeconds: number | undefined;
   readonly storedBytes: number | undefined;
-  /** Latency of commands in seconds, by ascending bound; empty if the page has none. */
+  /** Command latency in seconds, by ascending bound; empty if not reported. */
   readonly latency: readonly Bucket[];
 }
 
 const latencyBucket = 'dure_resp_latency_seconds_bucket';
 const operationNames: readonly string[] = ['dure_reads_total', 'dure_writes_total', 'dure_updates_total'];
-/** A request that is sent on is counted by both nodes. */
+/** A forwarded request is counted by both nodes. */
 const forwardNames: readonly string[] = ['dure_forwards_total'];
 const cpuNames: readonly string[] = ['process_cpu_user_seconds_total', 'process_cpu_system_seconds_total'];
-/** A memory engine has nothing on disk, another one little in memory: the greater is what fills up. */
+/** The memory engine stores nothing on disk, and the others little in memory, so the larger value is used. */
 const storedNames: readonly string[] = ['dure_storage_disk_bytes', 'dure_storage_memory_bytes'];
-/** `name{labels} value`; what follows the value is of no interest. */
+/** `name{labels} value`; anything after the value is ignored. */
 const linePattern = /^([a-zA-Z_:][a-zA-Z0-9_:]*)(?:\{([^}]*)\})? (\S+)/;
 
-/** Reads a page in Prometheus' text format. What it does not know it passes over. */
+/** Parses the Prometheus text format, skipping unknown metrics. */
 export function readMetrics(page: string): Reading {
   const values = new Map<string, number>();
   const latency: Bucket[] = [];
@@ -87,9 +87,10 @@ export class Meters {
   #last: Map<string, Reading> = new Map();
 
   /**
-   * The load of every member since its reading before.
-   * @param members all there are: others are forgotten
-   * @param readings of those that answered
+   * Returns each member's load since its previous reading.
+   *
+   * @param members all current members; readings of other nodes are dropped
+   * @param readings from the members that responded
    */
   read(
     members: readonly { readonly id: string; readonly zone: string }[],
@@ -114,7 +115,7 @@ const nothingKnown: Load = { operations: undefined, cpu: undefined, p99Ms: undef
 function loadBetween(before: Reading | undefined, now: Reading): Load {
   const diskBytes = now.storedBytes;
   const seconds = (now.uptimeSeconds ?? 0) - (before?.uptimeSeconds ?? Number.POSITIVE_INFINITY);
-  // Less than before: the process has been started again since.
+  // A lower uptime means that the process has restarted.
   if (before === undefined || !(seconds > 0)) return { ...nothingKnown, diskBytes };
   return {
     operations: rateOf(before.operations, now.operations, seconds),
@@ -130,9 +131,9 @@ function rateOf(before: number | undefined, now: number | undefined, seconds: nu
 }
 
 /**
- * A quantile of what came between two readings of a histogram, milliseconds, by straight lines within a bucket (as
- * Prometheus' `histogram_quantile`). 0 when nothing came, undefined when the readings do not belong together.
- * Beyond the last bound it is that bound.
+ * Returns a quantile, in milliseconds, of the observations between two readings of a histogram. Interpolates
+ * linearly within a bucket, like Prometheus's `histogram_quantile`, and is capped at the last finite bound.
+ * Returns 0 if there were no observations, and undefined if the readings are inconsistent.
  */
 export function quantileBetween(
   before: readonly Bucket[],

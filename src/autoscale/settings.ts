@@ -1,26 +1,28 @@
 /**
- * What an operator wants of the size of the cluster: how much work a node should do, how many nodes there may
- * be, and how patient to be. Data only, with what is wrong with it in words.
+ * Autoscaling settings and their validation: load targets per node, bounds on the cluster size, and delays.
  */
 
 export interface AutoscaleSettings {
-  /** Fewest and most nodes. Never fewer than there are copies of a row (N). */
+  /** Bounds on the number of nodes. The cluster never shrinks below the replication factor (N). */
   readonly nodesMin: number;
   readonly nodesMax: number;
-  /** Operations a second that a node should coordinate; 0: not looked at. */
+  /** Target operations coordinated per second and node; 0 disables it. */
   readonly operationsTarget: number;
-  /** Cores that a node should be busy with (0.7: 70 % of one); 0: not looked at. */
+  /** Target cores in use per node (0.7 is 70 % of one core); 0 disables it. */
   readonly cpuTarget: number;
-  /** 99th percentile of the latency of commands, milliseconds; 0: not looked at. */
+  /** Target p99 command latency; 0 disables it. */
   readonly p99TargetMs: number;
-  /** Bytes that a node should store at most; 0: not looked at. */
+  /** Maximum bytes stored per node; 0 disables it. */
   readonly diskTargetBytes: number;
-  /** A node is given away if the others would stay below this share of every target, 0 to 1 (excluded). */
+  /**
+   * A node is removed if the others would stay below this fraction of every target; between 0 and 1,
+   * exclusive.
+   */
   readonly shrinkBelow: number;
-  /** A target must be exceeded for so long, and a node must have been too many for so long. */
+  /** How long a target must be exceeded, and how long a node must be surplus, before a change. */
   readonly growAfterMs: number;
   readonly shrinkAfterMs: number;
-  /** From the end of a change, whoever asked for it, to the next decision. */
+  /** Time from the end of any topology change to the next decision. */
   readonly coolDownMs: number;
 }
 
@@ -37,7 +39,7 @@ export const AUTOSCALE_DEFAULTS: AutoscaleSettings = {
   coolDownMs: 5 * 60_000,
 };
 
-/** What the settings mean together that cannot be meant; empty when they can be used. */
+/** Returns the validation errors; empty if the settings are valid. */
 export function settingsProblems(settings: AutoscaleSettings): readonly string[] {
   const { nodesMin, nodesMax, shrinkBelow } = settings;
   const problems: string[] = [];
@@ -53,7 +55,7 @@ export function settingsProblems(settings: AutoscaleSettings): readonly string[]
   if (!targets.some((target) => target > 0)) {
     problems.push('there is no target: set one of operationsTarget, cpuTarget, p99TargetMs, diskTargetBytes');
   }
-  // At 1 a node that was given away would be asked for again at once.
+  // At 1, a removed node would be added again immediately.
   if (!(shrinkBelow > 0 && shrinkBelow < 1)) problems.push('shrinkBelow must be between 0 and 1');
   return problems;
 }

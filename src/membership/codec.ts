@@ -1,17 +1,15 @@
 /**
- * Gossip on the wire: a blob that travels in each PING and PONG. The sender's own entry comes first,
- * then a bounded number of entries of others, so that a message is as long in a cluster of 100 as in one
- * of 10.
+ * The gossip encoding, carried in every PING and PONG. The sender's entry comes first, then a bounded number
+ * of other entries, so the message size does not depend on the cluster size.
  *
- * Members are numbered by their place in the sorted list of ids where both sides have the same list (they
- * compare a hash of it), and named in full where they have not:
+ * A member is identified by its index in the sorted list of ids if both sides have the same list hash, and by
+ * its full id otherwise:
  *
- *   u8 form: 2, or 3 where members are named by number
- *     · u32 hash of the sender's list · own entry · u8 count · count × (who, entry)
- *   who = u16 number | u8 length, chars        entry = u8 status and flags · u48 incarnation · u32 counter
- *                                                      · u32 epoch · u32 settled epoch
- *                                                      · u48 hintsClosedUpTo
- *                                                      · u48 rebuilding since, if the flag says so
+ *   message = u8 form (2: ids, 3: indexes) · u32 hash of the sender's list · own entry
+ *             · u8 count · count × (member, entry)
+ *   member  = u16 index | u8 length, chars
+ *   entry   = u8 status and flags · u48 incarnation · u32 counter · u32 epoch · u32 settled epoch
+ *             · u48 hintsClosedUpTo · u48 rebuildingSince (only if flagged)
  */
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
@@ -21,17 +19,17 @@ import { murmur3 } from '../base/murmur3.ts';
 import type { Entry, Status } from './entry.ts';
 import { INCARNATION_MAX } from './entry.ts';
 
-/** Bytes of an entry without who it is about; six more where it says since when its member is rebuilt. */
+/** Size of an entry without its member; six more bytes if the member is rebuilding. */
 export const ENTRY_BYTES = 25;
 
 const formNamed = 2;
 const formNumbered = 3;
 
-/** The low bits of the first byte; the rest is room for what later versions say. */
+/** The low bits of the first byte. The bits above the flag are reserved. */
 const statusMask = 0b11;
 const flagRebuilding = 0b100;
 
-/** The members, sorted: a member's number is its place. */
+/** The sorted member ids. A member's number is its index. */
 export class MemberBook {
   readonly ids: readonly string[];
   readonly hash: number;
@@ -76,8 +74,9 @@ export function writeEntry(writer: ByteWriter, entry: Entry): void {
 }
 
 /**
- * Reads the head of a blob into `head`.
- * @throws CodedError `protocol` for a form that is not known.
+ * Reads a message's header into `head`.
+ *
+ * @throws CodedError `protocol` for an unknown form
  */
 export function readGossipHead(reader: ByteReader, book: MemberBook, head: GossipHead): void {
   const form = reader.u8();
@@ -90,13 +89,14 @@ export function readGossipHead(reader: ByteReader, book: MemberBook, head: Gossi
 export class GossipHead {
   hash = 0;
   numbered = false;
-  /** Members are numbered by another list than ours: one of the two has changed meanwhile. */
+  /** True if the message is indexed by a different member list: one side has changed epoch meanwhile. */
   isForeign = false;
 }
 
 /**
- * Who the next entry is about: a number, or -1 for a member that is not in our list.
- * @throws CodedError `protocol` for a number beyond the list.
+ * Reads the member of the next entry. Returns its number, or -1 if it is not in the local list.
+ *
+ * @throws CodedError `protocol` for an index out of range
  */
 export function readMember(reader: ByteReader, book: MemberBook, numbered: boolean): number {
   if (numbered) {
@@ -111,7 +111,8 @@ export function readMember(reader: ByteReader, book: MemberBook, numbered: boole
 
 /**
  * Reads an entry into `entry`.
- * @throws CodedError `protocol` for an incarnation beyond belief.
+ *
+ * @throws CodedError `protocol` for an incarnation above `INCARNATION_MAX`
  */
 export function readEntry(reader: ByteReader, entry: Entry): void {
   const head = reader.u8();

@@ -1,24 +1,24 @@
 /**
- * An entry of the membership list: what the cluster says about one member, and the one rule by which two
- * versions of it become one.
+ * A gossip entry, which holds the cluster's view of one member, and the rule for merging two versions of it.
  *
- * An entry has an *incarnation* (a number that only the member itself raises: at each start, and to contradict a
- * suspicion), what is said of it (*status*), and how far it was heard itself (*counter*). A newer incarnation replaces
- * an older one as a whole. Within one the worse status wins (SWIM: Das, Gupta and Motivala, 2002), so that only the
- * member itself can contradict it; and the greater counter brings the newer facts.
+ * An entry has an *incarnation* (raised only by the member itself, at each start and to refute a suspicion),
+ * a *status*, and a heartbeat *counter*. A newer incarnation replaces the whole entry. Within an incarnation
+ * the worse status wins, so only the member itself can refute it (SWIM: Das, Gupta and Motivala, 2002), and
+ * the greater counter carries the newer reported state.
  *
- * Merging is a join: in any order, any number of times, the same end; nothing old ever returns.
+ * Merging is a semilattice join: the result is independent of order and repetition, so old state never
+ * returns.
  */
 
-/** What is said of a member, the worse the greater. */
+/** A member's gossiped status; greater is worse. */
 export type Status = 0 | 1 | 2 | 3;
 
 export const STATUS_ALIVE = 0;
-/** Silent, and nobody asked could confirm that it lives. */
+/** Silent, and indirect probes have failed too. */
 export const STATUS_SUSPECT = 1;
-/** Suspected for so long that it is taken for dead. It may still come back. */
+/** Suspected for long enough to be presumed dead. It may still return. */
 export const STATUS_DOWN = 2;
-/** It said goodbye. */
+/** Announced its own shutdown. */
 export const STATUS_LEFT = 3;
 
 export const STATUS_NAMES: readonly ['alive', 'suspect', 'down', 'left'] = [
@@ -28,23 +28,28 @@ export const STATUS_NAMES: readonly ['alive', 'suspect', 'down', 'left'] = [
   'left',
 ];
 
-/** What a member tells about itself; it raises its counter whenever it says something new. */
+/** The state that a member reports about itself. It increments its counter on every change. */
 export interface Facts {
-  /** The topology it knows, durably. */
+  /** The latest topology epoch that it has stored durably. */
   readonly epoch: number;
-  /** The greatest epoch for which it has done all it had to do (`src/topology/topology.ts`), durably. */
+  /** The latest epoch whose work it has durably completed (`src/topology/topology.ts`). */
   readonly settledEpoch: number;
-  /** It lost data and is being rebuilt since this time, milliseconds since 1970; 0 while it is whole. */
+  /** When it began to rebuild after losing data, in Unix milliseconds; 0 if it is not rebuilding. */
   readonly rebuildingSince: number;
-  /** "I hold no hint, and will accept none, stamped at or below this time": milliseconds since 1970. */
+  /**
+   * Hint watermark, in Unix milliseconds: it holds no hint with a timestamp at or below this, and will accept
+   * none.
+   */
   readonly hintsClosedUpTo: number;
 }
 
 export class Entry {
-  /** 48 bits: the number of the start above 2^16, refutations below. */
+  /** 48 bits: the low 16 count refutations, and the rest count process starts. */
   incarnation = 0;
   status: Status = STATUS_ALIVE;
-  /** Raised by the member itself each round: 32 bits, begins at 0 with each incarnation. */
+  /**
+   * Heartbeat counter, incremented by the member each round. 32 bits; restarts at 0 with each incarnation.
+   */
   counter = 0;
   epoch = 0;
   settledEpoch = 0;
@@ -52,11 +57,11 @@ export class Entry {
   hintsClosedUpTo = 0;
 }
 
-/** What a merge changed, as bits. */
+/** Bit flags for what a merge changed. */
 export const CHANGED_NOTHING = 0;
-/** The member was heard further than before: a sign of life. */
+/** The counter advanced, which is a sign of life. */
 export const CHANGED_COUNTER = 1;
-/** Status or incarnation: news that travels first. */
+/** The status or incarnation changed. Such updates are gossiped first. */
 export const CHANGED_STATUS = 2;
 
 /**
@@ -83,7 +88,7 @@ export function mergeEntry(into: Entry, from: Entry): number {
     return changed | CHANGED_COUNTER;
   }
   if (from.counter === into.counter) {
-    // Never different, if the member keeps to its word; if it does not, all still agree in the end.
+    // Equal counters should carry equal state. If they do not, taking the maximum still converges.
     into.epoch = Math.max(into.epoch, from.epoch);
     into.settledEpoch = Math.max(into.settledEpoch, from.settledEpoch);
     into.rebuildingSince = Math.max(into.rebuildingSince, from.rebuildingSince);
@@ -102,13 +107,13 @@ export function copyEntry(into: Entry, from: Entry): void {
   into.hintsClosedUpTo = from.hintsClosedUpTo;
 }
 
-/** Refutations within one start of the process. */
+/** Number of refutations possible between two process starts. */
 const refutationsPerStart = 0x1_0000;
 
-/** The incarnation of the next start, above every one of the start before. */
+/** Returns the incarnation for the next start, which exceeds all those of the previous start. */
 export function bootNumberOfStart(last: number): number {
   return (Math.floor(last / refutationsPerStart) + 1) * refutationsPerStart;
 }
 
-/** Incarnations reach so far: 2^31 starts. A greater one is nonsense and is not taken from the wire. */
+/** The highest valid incarnation, enough for 2^31 starts. The decoder rejects greater ones. */
 export const INCARNATION_MAX: number = 2 ** 47;

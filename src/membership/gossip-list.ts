@@ -1,9 +1,9 @@
 /**
- * The gossiped list: the newest entry of every member, and what to tell next.
+ * The gossiped member list: the latest entry of every member, and the choice of which entries to send next.
  *
- * A message has room for a fixed number of entries, so its bytes do not grow with the cluster. News (somebody is
- * suspected, somebody is back) goes into the next few messages; the rest of the room goes to the members that were
- * heard of most recently, and among the others to those not mentioned for longest.
+ * A message holds a fixed number of entries, so its size does not grow with the cluster. Status updates go
+ * into the next few messages. The remaining space goes to the members heard from most recently, then to those
+ * mentioned least recently.
  */
 
 import { assert } from '../base/assert.ts';
@@ -31,22 +31,22 @@ import {
   type Status,
 } from './entry.ts';
 
-/** News is told so many times per doubling of the cluster (SWIM's lambda log n). */
+/** An update is sent this many times log2 of the cluster size (SWIM's lambda log n). */
 const newsShare = 3;
 
-/** Told what a received message changed. */
+/** Callbacks for the changes that a received message causes. */
 export interface GossipEvents {
-  /** The entry of `member` changed (CHANGED bits), by what `from` said. Never about the node itself. */
+  /** A message from `from` changed the entry of `member` (CHANGED bits). Never called for the local node. */
   entryChanged(member: number, changed: number, from: number): void;
-  /** Somebody spoke ill of this node, or knew a later start of it: it contradicted. */
+  /** This node refuted a suspicion, or an entry with a later incarnation of itself. */
   refuted(): void;
 }
 
-/** How much one message tells. */
+/** Limits on the entries per message, besides the sender's own. */
 export interface GossipLimits {
-  /** Entries of others in one message when there is much news. */
+  /** The maximum when many updates are pending. */
   readonly entriesMax: number;
-  /** Entries of others when there is little, at most as many. */
+  /** The number otherwise; at most `entriesMax`. */
   readonly entriesUsual: number;
 }
 
@@ -56,23 +56,23 @@ export class GossipList {
   readonly entries: readonly Entry[];
   readonly #limits: GossipLimits;
   readonly #newsSends: number;
-  /** News and how often it is still to be told; every member at most once. */
+  /** Members with a pending update, each at most once, and the number of sends left for each. */
   readonly #news: number[] = [];
   readonly #newsLeft: Uint8Array;
-  /** The other members in a ring through `#self`: whose entry is due first stands after it. */
+  /** A circular list of the members in sending order, with `self` as the sentinel. */
   readonly #next: Uint16Array;
   readonly #previous: Uint16Array;
-  /** The list of this peer had this hash, as it said last; 0 is not known. */
+  /** The list hash that each peer last sent; 0 if unknown. */
   readonly #hashOf: Float64Array;
-  /** 1 for a peer that spoke of itself with an older number than we know: it forgot, and must hear it. */
+  /**
+   * 1 for a peer whose own entry was older than the local copy. It has lost state and must be sent that copy.
+   */
   readonly #forgetful: Uint8Array;
   readonly #picked: Uint16Array;
   readonly #scratch: Entry = new Entry();
   readonly #head: GossipHead = new GossipHead();
 
-  /**
-   * @param incarnation of this start of the process, `incarnationOfStart`.
-   */
+  /** @param incarnation for this process start, from `bootNumberOfStart` */
   constructor(self: string, members: readonly string[], incarnation: number, limits: GossipLimits) {
     this.book = new MemberBook(members);
     const number = this.book.numberOf(self);
@@ -93,9 +93,10 @@ export class GossipList {
   }
 
   /**
-   * The same list for other members: what is known of those who stay is kept, the own entry above all, and what
-   * is said of others is forgotten. Numbers are those of the new list.
-   * @param members this node among them.
+   * Returns a list for a new set of members, renumbered. The state of the remaining members, including this
+   * node, is kept; that of removed members is dropped.
+   *
+   * @param members must include this node
    */
   withMembers(members: readonly string[]): GossipList {
     const made = new GossipList(this.book.ids[this.self]!, members, 0, this.#limits);
@@ -113,7 +114,7 @@ export class GossipList {
       made.#news.push(place);
       made.#newsLeft[place] = this.#newsLeft[old]!;
     }
-    // Freshest first as before; newcomers, of whom there is nothing to tell yet, behind them.
+    // Keep the sending order. New members, which have no state yet, go last.
     for (let old = this.#previous[this.self]!; old !== this.self; old = this.#previous[old]!) {
       const place = placeOf(old);
       if (place !== undefined) made.#moveFirst(place);
@@ -125,7 +126,7 @@ export class GossipList {
     return this.entries[this.self]!;
   }
 
-  /** Raises the own counter: a round, or something new to say. */
+  /** Increments this node's counter and sets its reported state. Called each round and on every change. */
   raiseOwn(facts: Facts): void {
     const own = this.own;
     own.counter++;
@@ -135,13 +136,13 @@ export class GossipList {
     own.hintsClosedUpTo = facts.hintsClosedUpTo;
   }
 
-  /** Says goodbye. */
+  /** Marks this node as having left. */
   leave(): void {
     this.own.status = STATUS_LEFT;
     this.#spread(this.self);
   }
 
-  /** What this node itself found out about another: worse than what is said of it now. */
+  /** Records this node's own verdict on a member, which must be worse than its current status. */
   accuse(member: number, status: Status): void {
     const entry = this.entries[member]!;
     assert(member !== this.self && status > entry.status, 'an accusation is worse than what was said');
@@ -150,7 +151,8 @@ export class GossipList {
   }
 
   /**
-   * Appends a message for `peer`: the own entry, what is said of the peer if it is ill, news, pulses.
+   * Appends a message for `peer`: this node's entry, the peer's if it needs refuting, updates, then other
+   * entries.
    */
   write(writer: ByteWriter, peer: number): void {
     const { book, entries } = this;
@@ -167,8 +169,9 @@ export class GossipList {
   }
 
   /**
-   * Takes in a message of `peer`, all of `reader`.
-   * @throws CodedError `protocol` if it makes no sense; what came before that is merged.
+   * Reads and merges a message from `peer`.
+   *
+   * @throws CodedError `protocol` if it is malformed; entries before the error stay merged
    */
   read(reader: ByteReader, peer: number, events: GossipEvents): void {
     const { book } = this;
@@ -182,7 +185,7 @@ export class GossipList {
     const older = entry.incarnation < known.incarnation;
     const again = entry.incarnation === known.incarnation && entry.counter < known.counter;
     this.#forgetful[peer] = older || again ? 1 : 0;
-    // Of whom the rest speaks cannot be known. The answer names members in full: then the sender does too.
+    // The remaining indexes cannot be resolved. The reply uses full ids, after which the sender does too.
     if (head.isForeign) return;
     for (let left = reader.u8(); left > 0; left--) {
       const member = readMember(reader, book, head.numbered);
@@ -191,7 +194,7 @@ export class GossipList {
     }
   }
 
-  /** A new pipe to a peer: whether it has our list must be learned anew. */
+  /** Forgets the peer's list hash, which must be learned again on a new connection. */
   forgetBook(peer: number): void {
     this.#hashOf[peer] = 0;
   }
@@ -208,14 +211,14 @@ export class GossipList {
     events.entryChanged(member, changed, from);
   }
 
-  /** What others say of this node: it contradicts what is not its own word. */
+  /** Handles a received entry about this node, and refutes it unless it is outdated or accurate. */
   #answer(said: Entry, events: GossipEvents): void {
     const own = this.own;
     if (own.status === STATUS_LEFT && said.incarnation <= own.incarnation) return;
     const older = said.incarnation < own.incarnation;
     const agrees = said.status === STATUS_ALIVE && said.counter <= own.counter;
     if (older || (said.incarnation === own.incarnation && agrees)) return;
-    // A greater one is from a start this node forgot with its disk.
+    // A greater incarnation comes from a start that this node forgot when it lost its disk.
     own.incarnation = said.incarnation + 1;
     own.counter = 0;
     this.#spread(this.self);
@@ -223,16 +226,16 @@ export class GossipList {
   }
 
   #spread(member: number): void {
-    // The own entry is in every message.
+    // The local entry is in every message anyway.
     if (member === this.self) return;
     if (this.#newsLeft[member] === 0) this.#news.push(member);
     this.#newsLeft[member] = this.#newsSends;
   }
 
-  /** Chooses what to tell `peer`, into `#picked`. */
+  /** Chooses the entries for `peer`, stores them in `#picked`, and returns their count. */
   #pick(peer: number): number {
     let count = 0;
-    // Whoever is spoken ill of must hear it, to contradict.
+    // A peer must see its own suspected or newer entry in order to refute it.
     if (this.entries[peer]!.status !== STATUS_ALIVE || this.#forgetful[peer] === 1)
       this.#picked[count++] = peer;
     count = this.#pickNews(peer, count);

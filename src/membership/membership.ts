@@ -1,15 +1,14 @@
 /**
- * Membership: who lives, who is reached, who is down. A machine that is told what was heard and how late
- * it is, and asks for pings.
+ * The failure detector: tracks which members are alive, reachable or down. It is a state machine that takes
+ * received messages and the time, and requests pings.
  *
- * Every round a node pings two others; gossip travels with each ping and answer. Who does not answer is pinged again,
- * then through others. Only if none of them reaches it, it is suspected, and that is gossiped, so that it may
- * contradict; and only if it does not for a good while, it is taken for down. A node that finds that it was itself
- * frozen or overloaded blames itself first and gives everybody that time back (Lifeguard: Dadgar, Phillips and Currey,
- * 2018).
+ * Each round a node pings two peers, and gossip travels on every ping and reply. A peer that does not reply
+ * is pinged again, then probed through other members. If none reaches it, it becomes suspect. The suspicion
+ * is gossiped so that the peer can refute it, and if it does not in time, it is marked down. A node that was
+ * itself paused or overloaded credits that time to its peers (Lifeguard: Dadgar, Phillips and Currey, 2018).
  *
- * After SWIM (Das, Gupta and Motivala, 2002), with phi-accrual over all signs of life in place of one
- * timeout. The verdicts are about liveness only; they never change who owns what.
+ * The protocol follows SWIM (Das, Gupta and Motivala, 2002), with phi-accrual over all signs of life instead
+ * of a single timeout. Verdicts concern only liveness and never change replica placement.
  */
 
 import { assert } from '../base/assert.ts';
@@ -31,37 +30,39 @@ import { Relays } from './relays.ts';
 import type { MembershipTimes } from './times.ts';
 import { ENTRIES_MAX, ENTRIES_USUAL, PEERS_A_ROUND, PHI_SUSPECT, PROBERS, phiOptions } from './times.ts';
 
-/** What the machine asks for. Members are numbers: places in the sorted list of ids (`list.book`). */
+/**
+ * The outputs of the state machine. Members are identified by their index in the sorted ids (`list.index`).
+ */
 export interface MembershipActions {
-  /** Send a PING. It may be lost, and there may be no pipe. */
+  /** Sends a PING. It may be lost, or there may be no connection. */
   ping(peer: number): void;
-  /** Ask `via` to ping `target` and to tell us if it answers. */
+  /** Asks `via` to ping `target` and to report a reply. */
   pingRequest(via: number, target: number): void;
-  /** Tell `asker` that `target` answered us. */
+  /** Reports to `asker` that `target` has replied. */
   confirm(asker: number, target: number): void;
-  /** The verdict on `peer` changed, or whether requests avoid it. */
+  /** The verdict on `peer`, or whether requests avoid it, has changed. */
   changed(peer: number): void;
-  /** Others spoke ill of this node, or knew a later start of it; it contradicted. */
+  /** This node refuted a suspicion, or an entry with a later incarnation of itself. */
   refuted(): void;
 }
 
 export interface MembershipOptions {
   readonly self: string;
   readonly members: readonly string[];
-  /** Of this start: `incarnationOfStart` of the last one that was stored. Left out, `begin` says it later. */
+  /** `bootNumberOfStart` of the last stored incarnation. If omitted, it is passed to `begin` later. */
   readonly incarnation?: number;
   readonly times: MembershipTimes;
   readonly random: Random;
 }
 
-/** A member as this node sees it. */
+/** This node's view of a member. */
 export interface PeerView {
   readonly status: (typeof STATUS_NAMES)[number];
   readonly incarnation: number;
   readonly phi: number;
   /** Requests should avoid it. */
   readonly avoided: boolean;
-  /** The member through which it was heard of last, if it does not answer us itself. */
+  /** The member through which it was last heard, if it does not reply directly. */
   readonly seenThrough: string | undefined;
   readonly epoch: number;
   readonly settledEpoch: number;
@@ -76,21 +77,21 @@ export class Membership implements GossipEvents {
   readonly #times: MembershipTimes;
   readonly #random: Random;
   readonly #actions: MembershipActions;
-  /** By number; the own place is empty. */
+  /** Indexed by member number; undefined for this node. */
   #peers: (Peer | undefined)[];
-  /** Everybody else in shuffled order, gone through round-robin and shuffled again. */
+  /** The peers in round-robin order, reshuffled for each pass. */
   #order: number[];
   #orderAt = 0;
-  /** Being probed, or suspected: reviewed between rounds too. */
+  /** Peers that are being probed or are suspect. They are also reviewed between rounds. */
   readonly #reviewed: Set<Peer> = new Set();
   readonly #relays: Relays = new Relays();
   #facts: Facts = { epoch: 0, settledEpoch: 0, rebuildingSince: 0, hintsClosedUpTo: 0 };
   #begun: boolean;
-  /** The tick before was late too. */
+  /** True if the previous tick was late. */
   #lateBefore = false;
   #roundAt: number;
   #dueAt: number;
-  /** The time of the message being read. */
+  /** Arrival time of the message being read. */
   #readAt = 0;
 
   constructor(options: MembershipOptions, actions: MembershipActions, now: number) {
@@ -106,19 +107,19 @@ export class Membership implements GossipEvents {
     );
     this.#order = this.#peers.filter((peer) => peer !== undefined).map((peer) => peer.number);
     this.#orderAt = this.#order.length;
-    // Not all nodes in step.
+    // Stagger the rounds of different nodes.
     this.#roundAt = now + (random.u32() % Math.max(1, Math.floor(times.intervalMs)));
     this.#dueAt = this.#roundAt;
   }
 
-  /** The gossiped list: another one after each `setMembers`. */
+  /** The gossiped list. `setMembers` replaces it. */
   get list(): GossipList {
     return this.#list;
   }
 
   /**
-   * The members are these from now on, this node among them; all are numbered anew. What is known of those who
-   * stay is kept, and nobody is suspected by the change itself; of those who go nothing is kept.
+   * Replaces and renumbers the members, which must include this node. The state of the remaining members is
+   * kept, and the change itself causes no suspicion. The state of removed members is dropped.
    */
   setMembers(members: readonly string[], now: number): void {
     const before = this.#list;
@@ -136,7 +137,7 @@ export class Membership implements GossipEvents {
       peer.life.adapt(phi, now);
     }
     const order = this.#order.map(placeOf);
-    // Who was asked already in this turn stays behind; newcomers are asked in this turn, after the others.
+    // Peers already pinged in this pass are not pinged again. New members are appended to the pass.
     const asked = order.slice(0, this.#orderAt).filter((place) => place !== NONE);
     const waiting = order.slice(this.#orderAt).filter((place) => place !== NONE);
     this.#peers = peers;
@@ -150,15 +151,12 @@ export class Membership implements GossipEvents {
     this.#relays.clear();
   }
 
-  /** When `tick` has something to do next: it may be called earlier, and often. */
+  /** When `tick` next has work. Calling it earlier is harmless. */
   get dueAt(): number {
     return this.#dueAt;
   }
 
-  /**
-   * From now on this node has an incarnation of its own to speak in. Until then it neither pings nor
-   * gossips, and only listens.
-   */
+  /** Sets this node's incarnation and starts gossiping. Until then the node only listens. */
   begin(incarnation: number, now: number): void {
     const { own } = this.list;
     own.incarnation = Math.max(own.incarnation, incarnation);
@@ -167,7 +165,7 @@ export class Membership implements GossipEvents {
     this.#dueAt = now;
   }
 
-  /** What this node tells about itself from the next message on. */
+  /** Sets the state that this node reports, starting with the next message. */
   setFacts(facts: Facts): void {
     const { epoch, settledEpoch, rebuildingSince, hintsClosedUpTo } = this.#facts;
     const isSameEpoch = epoch === facts.epoch && settledEpoch === facts.settledEpoch;
@@ -177,21 +175,21 @@ export class Membership implements GossipEvents {
     this.list.raiseOwn(this.#facts);
   }
 
-  /** Says goodbye: goes out with the messages that follow. */
+  /** Announces in subsequent messages that this node is leaving. */
   leave(): void {
     this.list.leave();
   }
 
-  // What the world tells.
+  // Inputs.
 
-  /** Rounds, probes, verdicts. Call it every few milliseconds, or at `dueAt`. */
+  /** Runs rounds and probes, and updates verdicts. Call it every few milliseconds, or at `dueAt`. */
   tick(now: number): void {
     if (now < this.#dueAt || !this.#begun) return;
     const lateMs = now - this.#dueAt;
     const late = lateMs > this.#times.lateMs;
     if (late) this.#excuse(lateMs, now);
-    // Our pause, and not theirs: what came meanwhile is still unread, so nobody is judged yet. A node that
-    // is late all the time judges slowly, since it gives that time back, but it judges.
+    // After a local pause, received messages are still unread, so skip the review. A node that is late on
+    // every tick still reaches verdicts, though slowly, because it credits that time to its peers.
     const paused = late && !this.#lateBefore;
     this.#lateBefore = late;
     if (now >= this.#roundAt) {
@@ -204,7 +202,7 @@ export class Membership implements GossipEvents {
     this.#dueAt = Math.min(this.#roundAt, reviewAt);
   }
 
-  /** A frame of `peer` arrived, whatever is in it. */
+  /** Records that a frame of any kind arrived from the peer. */
   heard(number: number, now: number): void {
     const peer = this.#peers[number];
     if (peer === undefined) return;
@@ -218,7 +216,10 @@ export class Membership implements GossipEvents {
     if (peer.verdict === STATUS_DOWN || peer.verdict === STATUS_SUSPECT) this.#judge(peer, STATUS_ALIVE);
   }
 
-  /** `peer` answered a ping, or our pipe to it was opened: it is reached both ways. */
+  /**
+   * Records that the peer is reachable in both directions: it answered a ping, or the outbound connection
+   * opened.
+   */
   answered(number: number, now: number): void {
     this.heard(number, now);
     const peer = this.#peers[number];
@@ -228,13 +229,13 @@ export class Membership implements GossipEvents {
     this.#avoid(peer, peer.verdict === STATUS_LEFT);
   }
 
-  /** A new pipe to `peer`: it is pinged at once, so that both know what the other knows. */
+  /** Pings the peer on a new connection, so that both sides exchange their state immediately. */
   greet(number: number, now: number): void {
     const peer = this.#peers[number];
     if (peer !== undefined && this.#begun) this.#ping(peer, now);
   }
 
-  /** Our pipe to `peer` broke: reason enough to look after it now. */
+  /** Starts probing the peer because the outbound connection broke. */
   lost(number: number, now: number): void {
     const peer = this.#peers[number];
     if (peer === undefined) return;
@@ -243,35 +244,34 @@ export class Membership implements GossipEvents {
     if (peer.verdict !== STATUS_LEFT && peer.verdict !== STATUS_DOWN) this.#probe(peer, now);
   }
 
-  /** Something was sent to `peer` that it will answer: if nothing comes, it is pinged out of turn. */
+  /** Records that a reply is expected from the peer. If nothing arrives, it is pinged ahead of schedule. */
   wanted(number: number, now: number): void {
     const peer = this.#peers[number];
     if (peer !== undefined && peer.wantedAt === NONE) peer.wantedAt = now;
   }
 
-  /** `asker` cannot reach `target`: we try, and tell it if there is an answer. */
+  /** Pings `target` on behalf of `asker`, which cannot reach it, and reports a reply. */
   pingRequested(asker: number, target: number, now: number): void {
     if (this.#peers[target] === undefined || this.#peers[asker] === undefined) return;
     this.#relays.asked(asker, target, now);
     this.#actions.ping(target);
   }
 
-  /** `via` heard `target` after we asked. */
+  /** Records that an indirect probe of `target` through `via` succeeded. */
   confirmed(via: number, target: number, now: number): void {
     const peer = this.#peers[target];
     if (peer !== undefined) this.#heardOf(peer, via, now, true);
   }
 
-  /**
-   * Appends what goes with a PING or PONG to `peer`: nothing before `begin`.
-   */
+  /** Appends the gossip for a PING or PONG to `peer`. Writes nothing before `begin`. */
   writeGossip(writer: ByteWriter, peer: number): void {
     if (this.#begun) this.list.write(writer, peer);
   }
 
   /**
-   * Takes in what came with a PING or PONG of `peer`.
-   * @throws CodedError `protocol` if it makes no sense.
+   * Merges the gossip of a PING or PONG from `peer`.
+   *
+   * @throws CodedError `protocol` if it is malformed
    */
   readGossip(reader: ByteReader, peer: number, now: number): void {
     if (reader.remaining === 0) return;
@@ -279,7 +279,7 @@ export class Membership implements GossipEvents {
     this.list.read(reader, peer, this);
   }
 
-  // What the list tells.
+  // Callbacks from the gossip list.
 
   refuted(): void {
     this.#actions.refuted();
@@ -301,7 +301,7 @@ export class Membership implements GossipEvents {
     } else if (status === STATUS_ALIVE) {
       this.#heardOf(peer, from, now, true);
     } else {
-      // We ask ourselves before we believe it.
+      // Probe the member before accepting the rumor.
       peer.accusedAt = now;
       if (peer.verdict === STATUS_ALIVE) this.#probe(peer, now);
     }
@@ -313,7 +313,7 @@ export class Membership implements GossipEvents {
     return this.#peers[number]?.avoided === true;
   }
 
-  /** How a member looks from here; undefined for the node itself. */
+  /** Returns this node's view of a member, or undefined for the node itself. */
   view(number: number, now: number): PeerView | undefined {
     const peer = this.#peers[number];
     if (peer === undefined) return undefined;
@@ -333,14 +333,14 @@ export class Membership implements GossipEvents {
     };
   }
 
-  // The work.
+  // Internals.
 
   #excuse(lateMs: number, now: number): void {
     for (const peer of this.#peers) peer?.excuse(lateMs, now);
   }
 
   #round(now: number): void {
-    // No catching up: missed rounds are missed.
+    // Missed rounds are not made up.
     this.#roundAt = Math.max(this.#roundAt + this.#times.intervalMs, now + this.#times.intervalMs / 2);
     this.list.raiseOwn(this.#facts);
     const count = Math.min(PEERS_A_ROUND, this.#order.length);
@@ -367,7 +367,7 @@ export class Membership implements GossipEvents {
     this.#actions.ping(peer.number);
   }
 
-  /** A sign of life through somebody else. `sure` if it is newer than whatever ill was said. */
+  /** Records an indirect sign of life. `sure` is true if it is newer than any suspicion. */
   #heardOf(peer: Peer, via: number, now: number, sure: boolean): void {
     if (peer.verdict === STATUS_DOWN && !sure) return;
     peer.life.heard(now);
@@ -388,7 +388,7 @@ export class Membership implements GossipEvents {
     this.#reviewed.delete(peer);
   }
 
-  /** Looks after one peer: is there reason to probe, to suspect, to call it down? */
+  /** Decides whether to avoid, probe, suspect or mark down one peer. */
   #review(peer: Peer, now: number): void {
     const times = this.#times;
     if (peer.verdict === STATUS_LEFT) return;
@@ -408,7 +408,10 @@ export class Membership implements GossipEvents {
     if (peer.probingSince !== NONE) this.#goOnProbing(peer, now);
   }
 
-  /** The list speaks ill of it, and it has been silent since long enough for that to be true. */
+  /**
+   * Returns true if the list marks the peer as not alive and it has been silent long enough for that to be
+   * plausible.
+   */
   #isAccused(peer: Peer, now: number): boolean {
     const { status } = this.list.entries[peer.number]!;
     return status !== STATUS_ALIVE && now - peer.life.lastAt >= this.#times.probeAfterMs;
@@ -435,10 +438,10 @@ export class Membership implements GossipEvents {
   #accuse(peer: Peer, now: number): void {
     const times = this.#times;
     const entry = this.list.entries[peer.number]!;
-    // Whoever heard it gave it that time back.
+    // Any sign of life restarts the timer.
     const since = Math.max(peer.probingSince, peer.life.lastAt);
     if (now - since < times.suspectAfterMs) return;
-    // Others were asked after that, and had time to answer.
+    // Indirect probes must have been requested since then, and have had time to succeed.
     if (peer.requestedAt < since) return;
     if (entry.status === STATUS_ALIVE) {
       if (now - peer.requestedAt < times.probeIntervalMs) return;

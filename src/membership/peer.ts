@@ -1,41 +1,40 @@
 /**
- * What this node itself knows of another member, beside what the list says: when it was heard, whether it
- * owes an answer, whether it is being probed, and what we make of it.
+ * This node's local state for another member, beyond its gossip entry: when it was heard, whether a reply is
+ * outstanding, whether it is being probed, and the verdict.
  *
- * Two questions are kept apart. *Does it live?* is answered by any sign from anywhere (`life`). *Do we
- * reach it?* is answered only by its answers to our own pings (`askedAt`): a member may live, and be
- * seen by others, and be out of our reach.
+ * *Liveness* uses signs of life from any source (`detector`). *Reachability* uses only replies to this node's
+ * pings (`askedAt`). A member can be alive, as seen by others, and still be unreachable from here.
  */
 
 import type { Status } from './entry.ts';
 import { STATUS_ALIVE } from './entry.ts';
 import { Phi, type PhiOptions } from './phi.ts';
 
-/** No such time, no such member. */
+/** Sentinel for an unset time or member. */
 export const NONE = -1;
 
 export class Peer {
   number: number;
-  /** Signs of life from anywhere. */
+  /** Tracks signs of life from any source. */
   readonly life: Phi;
-  /** When it was heard itself. */
+  /** When a frame last arrived directly from it. */
   heardAt: number;
-  /** Our first ping that it has not answered yet, or NONE. */
+  /** Time of the oldest unanswered ping, or NONE. */
   askedAt: number = NONE;
   pingedAt: number = Number.NEGATIVE_INFINITY;
-  /** We wait for something else than a ping from it, since then. */
+  /** Since when a reply to a message other than a ping has been expected, or NONE. */
   wantedAt: number = NONE;
-  /** It is being probed since then, or NONE. */
+  /** When probing began, or NONE. */
   probingSince: number = NONE;
-  /** Others were asked about it last. */
+  /** When indirect probes were last requested. */
   requestedAt: number = Number.NEGATIVE_INFINITY;
-  /** Who told us of its last sign of life: its own number if it did. */
+  /** The member that relayed its last sign of life; its own number if that was direct. */
   heardThrough: number = NONE;
-  /** Since when we know of the suspicion or worse that the list holds. */
+  /** When this node learned that the list marks it suspect or down. */
   accusedAt = 0;
-  /** What we make of it: what the list says, unless we know better. */
+  /** The local verdict: the list's status, unless local evidence contradicts it. */
   verdict: Status = STATUS_ALIVE;
-  /** It leaves our pings unanswered, or nobody heard of it: requests avoid it. */
+  /** True if requests avoid it, because it does not answer pings or no member has heard it. */
   avoided = false;
 
   constructor(number: number, options: PhiOptions, now: number) {
@@ -44,13 +43,13 @@ export class Peer {
     this.heardAt = now;
   }
 
-  /** The list has changed: it has another number, and so has whoever told of it last. */
+  /** Updates the member numbers after the list has changed. */
   renumber(number: number, heardThrough: number): void {
     this.number = number;
     this.heardThrough = heardThrough;
   }
 
-  /** We were away for so long: all that waiting does not count. */
+  /** Discounts a local pause from all timers. */
   excuse(pauseMs: number, now: number): void {
     this.life.excuse(pauseMs, now);
     this.heardAt = Math.min(now, this.heardAt + pauseMs);

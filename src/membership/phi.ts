@@ -1,40 +1,40 @@
 /**
- * The phi-accrual failure detector (Hayashibara, Défago, Yared and Katayama, 2004): how strange a silence
- * is, as a number, instead of "too long" or not.
+ * The phi-accrual failure detector (Hayashibara, Défago, Yared and Katayama, 2004), which gives a suspicion
+ * level instead of a binary timeout.
  *
- * For a member that is heard in even intervals a short silence is already odd; for one that is heard now and then it is
- * not. The detector remembers the last intervals between signs of life, takes them for a normal distribution, and says
- * by phi how improbable it is that the next sign is only late: phi 1 is one in ten, phi 8 one in 10^8.
+ * It fits a normal distribution to the recent intervals between signs of life. Phi expresses how unlikely it
+ * is that the next one is merely late: phi 1 is one in ten, and phi 8 one in 10^8. A short silence is thus
+ * suspicious only for a member that is heard regularly.
  *
- * Signs that come in a burst (a queue read at once, the frames of a busy turn) say nothing about the
- * rhythm: they end the silence, and only those at least half an interval apart are remembered.
+ * Arrivals in a burst, such as a queue read at once, say nothing about the usual interval. They end the
+ * silence, but only intervals of at least half the expected one are sampled.
  */
 
 import { assert } from '../base/assert.ts';
 
 export interface PhiOptions {
-  /** Signs of life are expected about this often, milliseconds: the first guess, and the least mean. */
+  /** The expected interval between signs of life: the initial estimate, and a lower bound on the mean. */
   readonly intervalMs: number;
-  /** The deviation is never taken for less, milliseconds: no network is that regular. */
+  /** Lower bound on the standard deviation, since no network is perfectly regular. */
   readonly deviationMinMs: number;
-  /** So many intervals are remembered. */
+  /** Number of intervals sampled. */
   readonly window: number;
 }
 
 export class Phi {
   #options: PhiOptions;
-  /** The last intervals, as a ring. */
+  /** A ring buffer of the latest intervals. */
   readonly #intervals: Float64Array;
   #count = 0;
   #next = 0;
   #sum = 0;
   #squares = 0;
-  /** When the last remembered sign came. */
+  /** Time of the last sampled arrival. */
   #beatAt: number;
-  /** When anything was heard last. */
+  /** Time of the last arrival, sampled or not. */
   #lastAt: number;
 
-  /** Silence is counted from `now`: nobody is suspected before it could have spoken. */
+  /** Silence counts from `now`, so a member is not suspected before it could have been heard. */
   constructor(options: PhiOptions, now: number) {
     assert(options.window > 0 && options.intervalMs > 0, 'a detector has a window and a rhythm');
     this.#options = options;
@@ -48,7 +48,7 @@ export class Phi {
     return this.#lastAt;
   }
 
-  /** A sign of life at `now`, which is never before the last one. */
+  /** Records a sign of life. `now` must not decrease. */
   heard(now: number): void {
     this.#lastAt = now;
     const interval = now - this.#beatAt;
@@ -62,15 +62,15 @@ export class Phi {
     this.#squares += interval * interval - old * old;
   }
 
-  /** We ourselves were away for so long, milliseconds: that silence was ours. */
+  /** Discounts a local pause from the silence. */
   excuse(pauseMs: number, now: number): void {
     this.#lastAt = Math.min(now, this.#lastAt + pauseMs);
     this.#beatAt = Math.min(now, this.#beatAt + pauseMs);
   }
 
   /**
-   * Another rhythm is to be expected from now on; `window` stays. What is remembered counts on. A silence that was
-   * usual until now does not become strange by that: it counts from now on.
+   * Changes the expected interval, keeping the samples; `window` must not change. If the new options would
+   * raise phi, the current silence restarts at `now`.
    */
   adapt(options: PhiOptions, now: number): void {
     assert(options.window === this.#options.window, 'the window stays');
@@ -79,7 +79,7 @@ export class Phi {
     if (this.phi(now) > before) this.excuse(now - this.#lastAt, now);
   }
 
-  /** Forgets the rhythm: a new process may have another one. */
+  /** Discards the samples, because a restarted process may have different timing. */
   restart(now: number): void {
     this.#intervals.fill(0);
     this.#count = 0;
@@ -103,18 +103,18 @@ export class Phi {
     return Math.max(Math.sqrt(variance), this.#options.deviationMinMs);
   }
 
-  /** -log10 of the probability that a sign of life is still to come; 0 and above, finite. */
+  /** Returns -log10 of the probability that a sign of life is still to come: finite and at least 0. */
   phi(now: number): number {
     const silence = now - this.#lastAt;
-    // Cheap and common: a silence that is usual is no news.
+    // Fast path for the common case.
     if (silence <= this.#options.intervalMs) return 0;
     return phiOf((silence - this.meanMs) / this.deviationMs);
   }
 }
 
 /**
- * phi of a silence that is `y` deviations longer than the mean: -log10(1 - F(y)), with the logistic
- * approximation of the normal distribution by Bowling and others (2009), as Akka has it.
+ * Returns phi for a silence `y` standard deviations above the mean: -log10(1 - F(y)). Like Akka, it uses the
+ * logistic approximation of the normal distribution by Bowling et al. (2009).
  */
 export function phiOf(y: number): number {
   const exponent = y * (1.5976 + 0.070566 * y * y);

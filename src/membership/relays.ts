@@ -1,10 +1,9 @@
 /**
- * Relays: who asked us whether we reach somebody, and is to be told when that one answers.
- *
- * A question is remembered for two seconds.
+ * Indirect probes that this node runs for other members, which are notified when the target replies. A
+ * request expires after two seconds.
  */
 
-/** Somebody asked us whether we reach somebody. */
+/** A request from `asker` to probe `target`. */
 interface Relay {
   readonly asker: number;
   readonly target: number;
@@ -12,13 +11,13 @@ interface Relay {
 }
 
 const relayMs = 2000;
-/** Requests that are remembered; beyond it the oldest are forgotten. */
+/** Maximum pending requests; beyond it the oldest is dropped. */
 const relaysMax = 256;
 
 export class Relays {
   #relays: Relay[] = [];
 
-  /** Whether anybody waits for anything. */
+  /** True if any request is pending. */
   get waits(): boolean {
     return this.#relays.length > 0;
   }
@@ -31,7 +30,7 @@ export class Relays {
     relays.push({ asker, target, at: now });
   }
 
-  /** `target` was heard. @returns who waited for that, and waits no more. */
+  /** Removes the requests for `target`, which has replied, and returns the askers of the unexpired ones. */
   answered(target: number, now: number): readonly number[] {
     const askers: number[] = [];
     this.#relays = this.#relays.filter((relay) => {
@@ -42,7 +41,7 @@ export class Relays {
     return askers;
   }
 
-  /** Members have other numbers from now on: whoever asked asks again. */
+  /** Drops all requests because the members were renumbered. The askers will retry. */
   clear(): void {
     this.#relays = [];
   }

@@ -1,42 +1,45 @@
 /**
- * The times of membership, all made from two settings: how often a round of gossip is, and how long a
- * silence may be before requests avoid a peer. One place, so that their sum can be seen:
+ * The failure detector's timing, derived from two settings: the gossip interval, and the silence after which
+ * requests avoid a peer. With the defaults:
  *
- *   0 ms      a node falls silent
- *   ~100      somebody's ping is not answered (two peers a round are asked by everybody)
- *   ~600      `probeAfterMs` over: asked again, directly
- *   ~800      still nothing: asked through three others
+ *   0 ms      a node goes silent
+ *   ~100      a ping to it goes unanswered (every node pings two peers per round)
+ *   ~600      `probeAfterMs` has passed: it is pinged again
+ *   ~800      it is probed through three other members
  *   ~1,000    requests avoid it (`avoidAfterMs`, `silenceMaxMs`)
- *   ~1,300    `suspectAfterMs` of probing in vain: suspected, and that spreads in about a second
- *   ~4,000    `suspicionMs` without contradiction: down; known to all of 100 nodes half a second later
+ *   ~1,300    after `suspectAfterMs` of failed probes it is suspect; that spreads in about a second
+ *   ~4,000    after `suspicionMs` without a refutation it is down; 100 nodes know half a second later
  */
 
 import type { PhiOptions } from './phi.ts';
 
 export interface MembershipTimes {
-  /** A round: the own counter is raised, and some peers are pinged. */
+  /** The gossip round: a node increments its counter and pings some peers. */
   readonly intervalMs: number;
-  /** Members under suspicion are looked after this often. */
+  /** How often probed and suspect members are reviewed. */
   readonly reviewMs: number;
-  /** A ping not answered for so long is a reason to probe. */
+  /** A ping unanswered for this long starts a probe. */
   readonly probeAfterMs: number;
-  /** Between direct probes, and the time they have before others are asked. */
+  /** Interval between direct probes, and the delay before indirect ones. */
   readonly probeIntervalMs: number;
-  /** Between requests to others for probes. */
+  /** Interval between requests for indirect probes. */
   readonly requestIntervalMs: number;
-  /** Requests avoid a peer that left a ping unanswered for so long ... */
+  /** Requests avoid a peer that has left a ping unanswered for this long... */
   readonly avoidAfterMs: number;
-  /** ... and was not heard at all for so long, */
+  /** ...and has sent nothing for this long. */
   readonly silenceMaxMs: number;
-  /** or is heard, and leaves all pings unanswered for so long: one direction is cut. */
+  /**
+   * Requests also avoid a peer that sends, but answers no ping for this long: the link has failed in one
+   * direction.
+   */
   readonly deafAfterMs: number;
-  /** Probing in vain for so long makes a suspect. */
+  /** A member is suspect after probes have failed for this long. */
   readonly suspectAfterMs: number;
-  /** A suspect that nobody hears in this time is down. */
+  /** A suspect member is down if no member hears it within this time. */
   readonly suspicionMs: number;
-  /** A suspicion about a member heard of within this time is not believed yet. */
+  /** A rumor that a member is down is accepted only after this much silence. */
   readonly disbeliefMs: number;
-  /** A tick later than this was a pause of our own. */
+  /** A tick delayed by more than this counts as a local pause. */
   readonly lateMs: number;
 }
 
@@ -61,23 +64,24 @@ export function membershipTimes(intervalMs: number, silenceMaxMs: number): Membe
   };
 }
 
-/** Peers pinged a round, whatever the size of the cluster. */
+/** Peers pinged per round, regardless of cluster size. */
 export const PEERS_A_ROUND = 2;
-/** Others asked to probe a member that does not answer. */
+/** Number of members asked for an indirect probe. */
 export const PROBERS = 3;
-/** Entries of others in a message when there is much news: when many die at once. */
+/** Entries of other members per message when many updates are pending, as after a mass failure. */
 export const ENTRIES_MAX = 8;
-/** Entries of others in a message when there is little news. */
+/** Entries of other members per message otherwise. */
 export const ENTRIES_USUAL = 3;
-/** phi at which a silence is a reason to probe, whatever was asked: one in 10^8. */
+/** The phi at which silence starts a probe even without an unanswered ping: one in 10^8. */
 export const PHI_SUSPECT = 8;
-/** Intervals remembered of each member. */
+/** Intervals sampled per member. */
 const PHI_WINDOW = 64;
 
 /**
- * The rhythm to expect: in a large cluster a member is heard of less often, through others, and less
- * regularly. With regular signs phi reaches its limit `avoidAfterMs` after the usual interval.
- * @param size of the cluster, this node included.
+ * Returns the detector's options. In a large cluster, signs of life are mostly indirect, rarer and less
+ * regular. With regular arrivals, phi reaches `PHI_SUSPECT` at `avoidAfterMs` past the usual interval.
+ *
+ * @param size number of members, including this node
  */
 export function phiOptions(times: MembershipTimes, size: number): PhiOptions {
   const signsARound = 2 * PEERS_A_ROUND * (ENTRIES_USUAL + 1);

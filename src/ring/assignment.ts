@@ -1,34 +1,36 @@
 /**
- * An assignment in the making: partitions with places, members that take them, and moves that bring
- * every member to its fair share while as few places as possible change hands.
+ * Assigns members to the places of partitions, so that each member reaches its fair share with as few moves
+ * as possible.
  *
- * Each partition has N places; a member holds at most one place of a partition; each zone has a least and a greatest
- * number of places in each partition. The number of places a member holds should be its share rounded down (`low`) or
- * up (`high`). Below `low` it needs a place, above `high` it must give one, above `low` it can spare one, below
- * `high` it has room for one. A move is either direct, from one member to another, or a chain: A gives its place in
- * one partition to B, so that B gives its place in another to C. Chains are the augmenting paths of a minimum-cost
- * flow (Ford and Fulkerson 1962; Dijkstra 1959 for the cheapest chain), so a share that can be reached is reached.
+ * Each partition has N places, of which a member holds at most one, and each zone has a minimum and a maximum
+ * number of places per partition. A member should hold its share rounded down (`low`) or up (`high`). Below
+ * `low` it needs a place, and below `high` it has room for one; above `low` it can spare one, and above
+ * `high` it must give one up.
  *
- * Used twice by `placement.ts`: for the replicas (N places, open to all members) and for the primaries (one place,
- * open to the replicas of the partition).
+ * A move is either direct or a chain: A gives B its place in one partition, and B gives C its place in
+ * another. Chains are the augmenting paths of a minimum-cost flow (Ford and Fulkerson 1962; Dijkstra 1959 for
+ * the cheapest one), so every feasible share is reached.
+ *
+ * `placement.ts` uses this twice: for replicas (N places, open to all members) and for primaries (one place,
+ * open to the partition's replicas).
  */
 
 import { assert } from '../base/assert.ts';
 
-/** An empty place, and "no member". */
+/** Marks a vacant place, or "no member". */
 export const NOBODY = 0xffff;
 
-/** Cost of a place that changes hands, of disturbing a favoured holder, and of a link in a chain. */
+/** Costs of a move, of displacing a favoured holder, and of a link in a chain. */
 const COST_MOVE = 64;
 const COST_DISTURB = 8;
 const COST_LINK = 1;
 const UNREACHED = 0x7fffffff;
 
-/** Evening out stops after so many passes, or when no exchange narrows a gap by this much. */
+/** `evenOut` stops after this many passes, or when no exchange narrows a gap by `GAP_MIN`. */
 const EVENING_PASSES = 64;
 const GAP_LEAST = 1e-6;
 
-/** A search for a chain, by member: the cost to reach it, from whom and in which partition. */
+/** Dijkstra's state per member: the cost to reach it, its predecessor, and the partition of that link. */
 interface Search {
   readonly cost: Int32Array;
   readonly giver: Uint16Array;
@@ -40,17 +42,19 @@ export interface AssignmentOptions {
   readonly memberCount: number;
   readonly partitionCount: number;
   readonly placeCount: number;
-  /** The zone of each member, and the bounds of each zone at one partition. */
+  /** The zone of each member, and each zone's bounds per partition. */
   readonly zoneOf: readonly number[];
   readonly zoneLow: readonly number[];
   readonly zoneHigh: readonly number[];
-  /** The fair share of each member, in places; together all places. */
+  /** Each member's fair share, in places. The shares add up to the total number of places. */
   readonly shares: readonly number[];
-  /** The members that may hold a place of a partition. */
+  /** Returns the members that may hold a place of a partition. */
   readonly candidates: (partition: number) => Uint16Array;
-  /** Whether a member should rather stay at a partition, though its leaving is no extra move. */
+  /**
+   * Returns true if the member should preferably stay in the partition, although leaving costs no extra move.
+   */
   readonly favoured: (partition: number, member: number) => boolean;
-  /** Decides between equals: the greater goes first. */
+  /** Tie-breaker: the greater value wins. */
   readonly tie: (partition: number, member: number) => number;
 }
 
@@ -79,7 +83,7 @@ export class Assignment {
     this.#high = options.shares.map(Math.ceil);
   }
 
-  /** The members at a partition, `NOBODY` for an empty place: a view. */
+  /** Returns a view of a partition's members, with `NOBODY` for a vacant place. */
   placesOf(partition: number): Uint16Array {
     const { placeCount } = this.#options;
     return this.#places.subarray(partition * placeCount, (partition + 1) * placeCount);
@@ -93,46 +97,46 @@ export class Assignment {
     return this.#options.placeCount - this.#sizes[partition]!;
   }
 
-  /** It must give a place: it holds more than its share rounded up. */
+  /** Returns true if the member holds more than its share rounded up. */
   over(member: number): boolean {
     return this.counts[member]! > this.#high[member]!;
   }
 
-  /** It can give a place to one in need. */
+  /** Returns true if the member holds more than its share rounded down. */
   spares(member: number): boolean {
     return this.counts[member]! > this.#low[member]!;
   }
 
-  /** It must get a place: it holds less than its share rounded down. */
+  /** Returns true if the member holds less than its share rounded down. */
   needs(member: number): boolean {
     return this.counts[member]! < this.#low[member]!;
   }
 
-  /** It can take a place. */
+  /** Returns true if the member holds less than its share rounded up. */
   hasRoom(member: number): boolean {
     return this.counts[member]! < this.#high[member]!;
   }
 
-  /** Notes what is held now as held before: keeping it is free, anything else is a move. */
+  /** Records the current assignment as the baseline: keeping a place is free, and anything else is a move. */
   markBefore(): void {
     this.#heldBefore.set(this.#held);
   }
 
-  /** Gives an empty place of a partition to a member. */
+  /** Assigns a vacant place of a partition to a member. */
   add(partition: number, member: number): void {
     const place = this.placesOf(partition).indexOf(NOBODY);
     assert(place >= 0 && !this.has(partition, member), 'a member takes an empty place, once');
     this.#set(partition, place, member);
   }
 
-  /** Empties the place a member holds at a partition. */
+  /** Vacates a member's place in a partition. */
   remove(partition: number, member: number): void {
     const place = this.placesOf(partition).indexOf(member);
     assert(place >= 0, 'a member leaves a place it holds');
     this.#clear(partition, place);
   }
 
-  /** Gives the place of one member at a partition to another. */
+  /** Transfers a place in a partition from one member to another. */
   swap(partition: number, from: number, to: number): void {
     const place = this.placesOf(partition).indexOf(from);
     assert(place >= 0 && !this.has(partition, to), 'a place is handed to one who is not there');
@@ -140,7 +144,7 @@ export class Assignment {
     this.#set(partition, place, to);
   }
 
-  /** Whether a member may take an empty place of a partition. */
+  /** Returns true if the zone bounds allow the member to take a vacant place of the partition. */
   mayAdd(partition: number, member: number): boolean {
     if (this.has(partition, member)) return false;
     const { zoneOf, zoneLow, zoneHigh } = this.#options;
@@ -156,7 +160,7 @@ export class Assignment {
     return this.holes(partition) > owed;
   }
 
-  /** Whether `from`, who is at the partition, may hand its place to `to`. */
+  /** Returns true if `from`, a member of the partition, may transfer its place to `to`. */
   maySwap(partition: number, from: number, to: number): boolean {
     if (this.has(partition, to)) return false;
     const { zoneOf, zoneLow, zoneHigh } = this.#options;
@@ -170,7 +174,10 @@ export class Assignment {
     );
   }
 
-  /** Whether `a` should be served before `b`: one in need first, then the further behind its share. */
+  /**
+   * Returns true if `a` has priority over `b`: a member in need comes first, then the one further below its
+   * share.
+   */
   behind(partition: number, a: number, b: number): boolean {
     if (this.needs(a) !== this.needs(b)) return this.needs(a);
     const { shares, tie } = this.#options;
@@ -181,8 +188,8 @@ export class Assignment {
   }
 
   /**
-   * Fills empty places with whoever is furthest behind. A member that needs every partition still to
-   * come is served first, or it could not reach its share.
+   * Fills vacancies with the members furthest below their share. A member that needs every remaining
+   * partition to reach its share comes first.
    */
   fill(): void {
     let left = 0;
@@ -213,7 +220,10 @@ export class Assignment {
     return best;
   }
 
-  /** The fit candidate furthest behind that `from` may hand its place to, or `NOBODY`. */
+  /**
+   * Returns the highest-priority candidate that satisfies `fit` and may take the place of `from`, or
+   * `NOBODY`.
+   */
   heir(partition: number, from: number, fit: (member: number) => boolean): number {
     let best = NOBODY;
     for (const member of this.#options.candidates(partition)) {
@@ -224,10 +234,9 @@ export class Assignment {
   }
 
   /**
-   * Members that lack so much that places are taken from others who may keep them: two or more below
-   * their share rounded down, or without any place. One that lacks a single place can wait: nobody else
-   * is over its share for that, and each place taken from a holder is a move more than needed. In a
-   * table without a past (`strict`) moves cost nothing and nobody waits.
+   * Returns the members for which places are taken even from members within their share: those two or more
+   * below their share rounded down, or with no place at all. A deficit of one is tolerated, since fixing it
+   * costs an extra move. In an initial table (`isInitial`) moves are free, so no deficit is tolerated.
    */
   lacking(strict: boolean): Set<number> {
     const found = new Set<number>();
@@ -238,7 +247,7 @@ export class Assignment {
     return found;
   }
 
-  /** How many of the empty places nobody needs: `fill` may give these to any with room. */
+  /** Returns the number of vacancies that no member needs, which `fill` may give to any member with room. */
   unneeded(): number {
     let sum = 0;
     for (let partition = 0; partition < this.#options.partitionCount; partition++)
@@ -250,9 +259,9 @@ export class Assignment {
   }
 
   /**
-   * Direct moves, in the given order of partitions, sparing favoured holders: from those that must give
-   * to those in need, then from those that can spare to the lacking, then from those that must give to
-   * any with room.
+   * Makes direct moves in the given partition order, skipping favoured holders: from overloaded members to
+   * those in need, then from those that can spare a place to `lacking`, then from overloaded members to any
+   * with room.
    */
   shift(order: Uint16Array, lacking: ReadonlySet<number>): void {
     const over = (member: number): boolean => this.over(member);
@@ -283,10 +292,10 @@ export class Assignment {
   }
 
   /**
-   * Evens out how heavy lists are (the sum of their members' shares) by exchanges between a light and
-   * a heavy one, which change nobody's count. Without it some partitions would lie on light nodes only,
-   * and when a heavy node leaves they would have to move more than it leaves behind. Only for a table
-   * without a past: an exchange moves data.
+   * Evens out the weights of the lists (the sum of their members' shares) by exchanges between a light and a
+   * heavy list, which change no member's count. Otherwise some partitions would have only light nodes, and
+   * decommissioning a heavy node would move more data than it held. Used only for an initial table, because
+   * an exchange moves data.
    */
   evenOut(): void {
     const { partitionCount, shares } = this.#options;
@@ -322,8 +331,8 @@ export class Assignment {
   }
 
   /**
-   * The rest, by chains: from each empty place, then from those that must give, then to the lacking.
-   * What no chain can mend stays (a share that zones or lists forbid), but no place is left empty.
+   * Resolves the rest with chains: from each vacancy, then from overloaded members, then to `lacking`. A
+   * share that zones or lists make infeasible stays unmet, but no place is left vacant.
    */
   reroute(lacking: ReadonlySet<number>): void {
     const { partitionCount, memberCount } = this.#options;
@@ -342,7 +351,7 @@ export class Assignment {
     while (attempts-- > 0 && this.#chain(NOBODY, (member) => this.spares(member), lacking));
   }
 
-  /** The least loaded of those who may take a place here, wanted or not. */
+  /** Fills a vacancy with the least loaded eligible member, even if that has no room. */
   #fillAnyhow(partition: number): void {
     let best = NOBODY;
     for (const member of this.#options.candidates(partition)) {
@@ -354,9 +363,9 @@ export class Assignment {
   }
 
   /**
-   * Finds the cheapest chain from a partition's empty place, or from any giver, to one in need, and
-   * makes its moves. If the place is empty or must be given, one with room will do too, at the price of
-   * the move it leaves to be made for one in need. False if there is no chain.
+   * Finds and applies the cheapest chain from a vacancy, or from any giver, to a member in need. If the
+   * source is a vacancy or an overloaded member, the chain may also end at a member with room, at the cost of
+   * one more move. Returns false if there is no chain.
    */
   #chain(hole: number, gives: (member: number) => boolean, takers: ReadonlySet<number>): boolean {
     const { memberCount } = this.#options;
@@ -411,7 +420,7 @@ export class Assignment {
         (this.#isNew(partition, from) ? COST_MOVE : 0);
       for (const to of candidates(partition)) {
         if (to === NOBODY || done[to]! || cost[to]! <= least) continue;
-        // A place that already changed hands may change again for nothing, never for a gain.
+        // A place that has already moved may move again for free, but never at a negative cost.
         const sum = Math.max(least, leave + (this.#isNew(partition, to) ? COST_MOVE : 0));
         if (sum >= cost[to]! || !this.maySwap(partition, from, to)) continue;
         cost[to] = sum;
@@ -421,7 +430,7 @@ export class Assignment {
     }
   }
 
-  /** Makes the moves of a chain, first link first, as far as each is still allowed after the last. */
+  /** Applies a chain's moves in order, and stops at one that an earlier move has made invalid. */
   #apply(end: number, search: Search): void {
     const { giver, at } = search;
     const links: number[] = [];
@@ -461,7 +470,7 @@ export class Assignment {
   }
 }
 
-/** The cheapest member not done yet that can be reached at all, or `NOBODY`. */
+/** Returns the cheapest reachable member that has not been visited, or `NOBODY`. */
 function nearestOf({ cost, done }: Search): number {
   let nearest = NOBODY;
   let least = UNREACHED;

@@ -1,22 +1,22 @@
 /**
- * Figures of a table: how even it is, and what a change moves against the least it could.
+ * Measures how balanced a table is, and how much a change moves compared with the minimum.
  *
- * Each node is held to its own fair share, by weight (`shares.ts`), so nodes of unequal weight can be
- * judged together: 1.00 is exactly its share. As partitions are whole, a node with a share of 10.24 has
- * 11 at times: that is 1.07, and still within one partition of its share.
+ * Each node is compared with its own weighted fair share (`shares.ts`), so 1.00 is exact for any weight.
+ * Partitions are indivisible: a node with a share of 10.24 may hold 11, which is 1.07 and still within one
+ * partition of its share.
  */
 
 import { difference } from './difference.ts';
 import { fairSharesOf } from './placement.ts';
 import type { Table } from './table.ts';
 
-/** The evenness of one kind of count. */
+/** The balance of one kind of count: primaries or replicas. */
 export interface Evenness {
-  /** The greatest of count / fair share over the nodes (those with a share of at least one partition). */
+  /** The maximum of count / fair share, over nodes with a share of at least one partition. */
   readonly ratioMax: number;
-  /** The greatest of count - fair share over the nodes, in partitions. */
+  /** The maximum of count - fair share, in partitions. */
   readonly surplusMax: number;
-  /** The greatest of fair share - count over the nodes, in partitions. */
+  /** The maximum of fair share - count, in partitions. */
   readonly deficitMax: number;
 }
 
@@ -25,7 +25,7 @@ export interface Balance {
   readonly replicas: Evenness;
 }
 
-/** What a change moves, and the least that any table as even as the new one would have moved. */
+/** What a change moves, and the minimum for any equally balanced table. */
 export interface Movement {
   readonly replicasMoved: number;
   readonly replicasMovedMin: number;
@@ -54,7 +54,7 @@ function evenness(counts: readonly number[], shares: readonly number[]): Evennes
   return { ratioMax, surplusMax, deficitMax };
 }
 
-/** What moves from one table to the next, in partitions. */
+/** Returns the movement between two tables, in partitions. */
 export function movementOf(before: Table, after: Table): Movement {
   const { replicasMoved, primariesMoved } = difference(before, after);
   const fair = fairSharesOf(after);
@@ -67,8 +67,8 @@ export function movementOf(before: Table, after: Table): Movement {
 }
 
 /**
- * The least that must move: what the nodes below their new share (rounded down) lack, and no less than
- * the places that nobody of those who stay held.
+ * Returns a lower bound on the moves: the total deficit against the new shares (rounded down), or the number
+ * of places that no remaining member held, whichever is greater.
  */
 function movedMin(
   before: Table,

@@ -1,37 +1,37 @@
 /**
- * The difference of two tables: what a change of epoch asks of each node.
+ * The difference between two tables: the work that a topology change requires of each node.
  *
- * A node that only the new table names for a partition must get its rows from a holder of the old one. A node that
- * only the old one names may drop them once the new holders have proved equal. A primary that changes among nodes
- * that hold the partition already moves no data.
+ * A node that gains a partition must copy its rows from an old replica. A node that loses one may drop its
+ * rows once the new replicas are verified to have them. Changing the primary among existing replicas moves no
+ * data.
  */
 
 import { CodedError } from '../base/errors.ts';
 import type { Table } from './table.ts';
 
-/** What changes for one node; partitions ascending. */
+/** The changes for one node, with partitions in ascending order. */
 export interface NodeDifference {
   readonly id: string;
-  /** Partitions it is a replica of now and was not. */
+  /** Partitions of which it becomes a replica. */
   readonly gained: readonly number[];
-  /** Partitions it was a replica of and is not any more. */
+  /** Partitions of which it is no longer a replica. */
   readonly lost: readonly number[];
   readonly primariesGained: readonly number[];
   readonly primariesLost: readonly number[];
 }
 
 export interface TableDifference {
-  /** Nodes for which something changes, sorted by id. */
+  /** The affected nodes, sorted by id. */
   readonly nodes: readonly NodeDifference[];
-  /** Partitions with another set of replicas or another order of them, ascending. */
+  /** Partitions whose replica set or order changed, ascending. */
   readonly partitionsChanged: readonly number[];
   readonly membersJoined: readonly string[];
   readonly membersLeft: readonly string[];
-  /** Replicas to be copied to a node that lacks them: the data that moves, in partitions. */
+  /** Number of partition replicas that must be copied to a new node. */
   readonly replicasMoved: number;
-  /** Replicas no longer wanted where they are. */
+  /** Number of partition replicas that their nodes no longer hold. */
   readonly replicasDropped: number;
-  /** Partitions with another primary. */
+  /** Number of partitions whose primary changed. */
   readonly primariesMoved: number;
 }
 
@@ -44,9 +44,9 @@ interface Draft {
 }
 
 /**
- * What changes from one table to another of the same cluster.
+ * Compares two tables of the same cluster.
  *
- * @throws CodedError `invalid` if the tables do not have the same partitions.
+ * @throws CodedError `invalid` if their partition counts differ
  */
 export function difference(before: Table, after: Table): TableDifference {
   if (before.partitionCount !== after.partitionCount) {

@@ -1,14 +1,14 @@
 /**
- * Placement: which nodes hold which partitions, as a pure function of the table before and the
- * members now. Every node that knows both computes the same table; nobody is asked.
+ * Replica placement, as a pure function of the previous table and the new members. Every node computes the
+ * same table without coordination.
  *
- * In four steps: how much each node should hold (`shares.ts`), what of the old table may stay, who takes the empty
- * and the surplus places (`assignment.ts`), and which of its replicas is a partition's primary. A place that may stay
- * stays, so a join or a leave moves little more than what the newcomer must get or the leaver must give.
- * docs/internals/ring.md says how, and why preference lists are chosen and not walked on a ring.
+ * There are four steps: compute each node's share (`shares.ts`), keep what is still valid of the old table,
+ * assign vacant and surplus places (`assignment.ts`), and choose each partition's primary. Replicas stay
+ * where they can, so a join or decommission moves little more than that node's own share.
+ * docs/internals/ring.md explains why preference lists are stored instead of derived from a ring walk.
  *
- * Ties are broken by Murmur3 of the member id, seeded by the partition, so equal members are mixed:
- * the partners of a node are many. Who comes second in a list is not balanced.
+ * Ties are broken by Murmur3 of the member id, seeded with the partition, so each node shares partitions with
+ * many others. Second positions in the lists are not balanced.
  */
 
 import { byteString, utf8Bytes } from '../base/bytes.ts';
@@ -26,13 +26,13 @@ import {
 } from './table.ts';
 
 export interface PlacementOptions {
-  /** A power of two up to 16,384; fixed when the cluster is founded. Default: as before, or 1024. */
+  /** A power of two up to 16,384, fixed at bootstrap. Defaults to the previous table's, or 1024. */
   readonly partitionCount?: number;
-  /** N, 1 to 15. Default: as before, or 3. */
+  /** N, from 1 to 15. Defaults to the previous table's, or 3. */
   readonly replicaCount?: number;
 }
 
-/** What the members and the shape say, before any partition is looked at. */
+/** The inputs that are the same for every partition. */
 interface Frame {
   readonly members: readonly RingMember[];
   readonly ids: readonly string[];
@@ -45,11 +45,10 @@ interface Frame {
 }
 
 /**
- * The table of the next epoch (1 if there is no table before).
+ * Computes the table of the next epoch (1 if there is no previous table).
  *
- * @param members in any order; the order does not matter.
- * @throws CodedError `invalid`: members or options that cannot be used, or a partition count other
- *   than the one the cluster was founded with.
+ * @param members in any order
+ * @throws CodedError `invalid` for invalid members or options, or a partition count other than the cluster's
  */
 export function place(
   previous: Table | undefined,
@@ -64,10 +63,10 @@ export function place(
   replicas.markBefore();
   primaries.markBefore();
   const order = visitingOrder(frame, replicas);
-  // At the founding nothing is held yet: moves are free, so shares are met to the last partition.
+  // At bootstrap there is no data and moves are free, so shares are met exactly.
   const strict = previous === undefined;
   settleReplicas(frame, order, replicas, primaries, strict);
-  // Among zones the exchanges that are left were measured to help one leave and harm another.
+  // With several zones, measurements showed that these exchanges help one decommission and harm another.
   if (strict && frame.zoneLow.length === 1) replicas.evenOut();
   for (let partition = 0; partition < frame.partitionCount; partition++) {
     const primary = primaries.placesOf(partition)[0]!;
@@ -86,7 +85,7 @@ export function place(
   });
 }
 
-/** Brings the replicas to their shares, moving primaries along where one move can serve for both. */
+/** Balances the replicas, moving primaries with them where one move serves both. */
 function settleReplicas(
   frame: Frame,
   order: Uint16Array,
@@ -106,7 +105,7 @@ function settleReplicas(
   replicas.reroute(lacking);
 }
 
-/** The fair shares of a table's members in partitions, by member index: what its balance is held to. */
+/** Returns the fair shares of a table's members in partitions, by member index. */
 export function fairSharesOf(table: Table): {
   readonly replicas: readonly number[];
   readonly primaries: readonly number[];
@@ -153,7 +152,7 @@ function replicaShares(frame: Frame): number[] {
   });
 }
 
-/** A primary is one of the replicas, so nobody's share of primaries is above that of replicas. */
+/** A primary is one of the replicas, so a member's share of replicas caps its share of primaries. */
 function primaryShares(frame: Frame, caps: readonly number[]): number[] {
   const { members, partitionCount } = frame;
   return fairShares({
@@ -201,7 +200,7 @@ function primaryAssignment(frame: Frame, shares: readonly number[], replicas: As
   });
 }
 
-/** Keeps the places of everybody in the old table who is still a member and whom the zone bounds still allow. */
+/** Keeps the previous table's replicas that are still members and within the zone bounds. */
 function keep(
   frame: Frame,
   previous: Table,
@@ -215,7 +214,7 @@ function keep(
   previous.replicaCounts().forEach((count, old) => {
     if (now[old] !== NOBODY) heldBefore[now[old]!] = count;
   });
-  // Where not all can stay (a zone too many, a smaller N), those go first that hold too much anyway.
+  // If not all can stay (a zone has too many, or N is smaller), the most overloaded go first.
   const surplus = (member: number): number => heldBefore[member]! / Math.max(shares[member]!, 1e-9);
   for (let partition = 0; partition < frame.partitionCount; partition++) {
     const stay = Array.from(previous.replicaIndices(partition), (old) => now[old]!).filter(
@@ -234,7 +233,7 @@ function keep(
       replicas.add(partition, member);
       kept.add(member);
     }
-    // Added by rank; put back into the old order, so that a list changes only where it must.
+    // Restore the old order after adding by rank, so that a list changes only where it must.
     for (const member of kept) replicas.remove(partition, member);
     for (const member of stay) {
       if (kept.has(member)) replicas.add(partition, member);
@@ -245,8 +244,8 @@ function keep(
 }
 
 /**
- * Partitions in the order in which places are handed over: mixed, and mixed anew for each newcomer, so
- * that nodes that join one after another do not gather in the same partitions.
+ * Returns the partitions in a pseudo-random order seeded by the members in need, so that nodes that join one
+ * after another do not end up in the same partitions.
  */
 function visitingOrder(frame: Frame, replicas: Assignment): Uint16Array {
   let seed = 0;
@@ -259,7 +258,7 @@ function visitingOrder(frame: Frame, replicas: Assignment): Uint16Array {
   return Uint16Array.from([...keys.keys()].sort((a, b) => keys[a]! - keys[b]! || a - b));
 }
 
-/** Where the primary is gone and a place is empty, one node takes both: one move instead of two. */
+/** Where a partition lacks both a primary and a replica, assigns both to one node, which saves a move. */
 function fillWithPrimary(frame: Frame, replicas: Assignment, primaries: Assignment): void {
   let unneeded = primaries.unneeded();
   for (let partition = 0; partition < frame.partitionCount; partition++) {
@@ -280,8 +279,7 @@ function fillWithPrimary(frame: Frame, replicas: Assignment, primaries: Assignme
 }
 
 /**
- * Where a primary has too many and somebody there holds too much data, a node in need of both takes a
- * place and the primary with it.
+ * Where both the primary and a replica are over their shares, moves both roles to one node that needs both.
  */
 function handOverPrimaries(
   order: Uint16Array,
@@ -308,7 +306,7 @@ function handOverPrimaries(
   }
 }
 
-/** The lists, primary first; the primary changes places with whoever stood there. */
+/** Builds the preference lists, swapping each primary into the first position. */
 function listsOf(frame: Frame, replicas: Assignment, primaries: Assignment): Uint16Array {
   const lists = new Uint16Array(frame.partitionCount * frame.placeCount);
   for (let partition = 0; partition < frame.partitionCount; partition++) {

@@ -1,37 +1,39 @@
 /**
- * Fair shares: how much each node should hold, before anyone asks which partitions.
+ * Computes each node's fair share: how many partitions it should hold, regardless of which.
  *
- * This is max-min fairness: each node gets the same amount for each unit of its weight, up to a cap (it can hold at
- * most one replica of each partition) and within the least and the greatest amount of its zone; what a full node or
- * zone cannot take goes to the others. Without a cap in the way it is plainly "share follows weight".
+ * This is weighted max-min fairness. Each node gets the same amount per unit of weight, up to its cap (one
+ * replica of each partition) and within its zone's bounds. The excess of a full node or zone goes to the
+ * others. If no limit applies, shares are proportional to weight.
  *
- * Shares are real numbers, and partitions are whole: a node holds its share rounded down or up, and
- * which of the two is left to the assignment, so that fewest data must move.
+ * Shares are real numbers. The assignment rounds each one up or down, whichever moves less data.
  */
 
-/** What bounds the shares; all arrays by member index, or by zone index where the name says zone. */
+/**
+ * The constraints on the shares. Arrays are indexed by member, except `zoneLow` and `zoneHigh`, which are
+ * indexed by zone.
+ */
 export interface ShareBounds {
   readonly weights: readonly number[];
   readonly caps: readonly number[];
   readonly zoneOf: readonly number[];
   readonly zoneLow: readonly number[];
   readonly zoneHigh: readonly number[];
-  /** What there is to share out: between the sums of `zoneLow` and of `zoneHigh`. */
+  /** The amount to distribute; between the sums of `zoneLow` and `zoneHigh`. */
   readonly total: number;
 }
 
-/** Twice the bits of a double's mantissa: past this, halving an interval changes nothing. */
+/** Twice the bits of a double's mantissa; further bisection changes nothing. */
 const HALVINGS = 110;
 
-/** Shares this near a whole number are that number: what is left is rounding error of doubles. */
+/** A share this close to an integer is rounded to it, to remove floating-point error. */
 const WHOLE_WITHIN = 1e-6;
 
 /**
- * How many replicas of one partition each zone holds, at least and at most: as even as the zone sizes
- * allow. With N or more zones that is 0 to 1, so a list spans N zones; with fewer, the counts of any
- * two zones differ by at most one unless the smaller has no more nodes.
+ * Returns the minimum and maximum replicas of one partition in each zone, as even as the zone sizes allow.
+ * With N or more zones that is 0 to 1, so a list spans N zones. With fewer, the counts of two zones differ by
+ * at most one, unless the smaller has no more nodes.
  *
- * @param zoneSizes nodes in each zone; together at least `replicaCount`.
+ * @param zoneSizes nodes per zone; at least `replicaCount` in total
  */
 export function zoneBounds(
   zoneSizes: readonly number[],
@@ -47,8 +49,8 @@ export function zoneBounds(
 }
 
 /**
- * The max-min fair shares by weight under caps and zone bounds, by bisection of the amount for each unit of weight.
- * Only additions, products and comparisons of doubles, in a fixed order: the same on every machine.
+ * Computes the weighted max-min fair shares by bisecting the amount per unit of weight. It uses only basic
+ * floating-point operations in a fixed order, so every machine gets the same result.
  */
 export function fairShares(bounds: ShareBounds): number[] {
   const { weights, caps, zoneOf, zoneLow, zoneHigh, total } = bounds;
@@ -75,7 +77,7 @@ export function fairShares(bounds: ShareBounds): number[] {
   return members;
 }
 
-/** The least level, up to `levelMax`, at which a rising function reaches an amount. */
+/** Returns the lowest level, up to `levelMax`, at which a non-decreasing function reaches `amount`. */
 function levelFor(amount: number, levelMax: number, amountAt: (level: number) => number): number {
   let low = 0;
   let high = levelMax;

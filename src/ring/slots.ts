@@ -1,9 +1,9 @@
 /**
- * Slots: every key belongs to one of 16,384, as in Redis Cluster, so that cluster-aware Redis clients compute the
- * same number and go straight to a replica.
+ * Hash slots. Every key belongs to one of 16,384, as in Redis Cluster, so cluster-aware clients compute the
+ * same slot and go directly to a replica.
  *
- * A key with a hash tag, `{user7}:cart`, is placed by the text between its first `{` and the next `}`, if that is not
- * empty, so that keys with one tag share a slot.
+ * If a key has a non-empty hash tag between its first `{` and the next `}`, as in `{user7}:cart`, only the
+ * tag is hashed. Keys with the same tag share a slot.
  */
 
 import type { ByteString } from '../base/bytes.ts';

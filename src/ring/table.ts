@@ -1,12 +1,12 @@
 /**
- * The table: who holds what, in one topology epoch. An immutable value.
+ * The immutable placement table of one topology epoch.
  *
- * Each partition (1024 by default) has a preference list, the nodes that hold it; the first is its primary. A key
- * gives a slot, a slot gives a partition by a shift, a partition gives its list: two array reads, no allocation, for
- * every request.
+ * Each partition (1024 by default) has a preference list of replicas, of which the first is its primary. A
+ * request maps its slot to a partition by a shift, and the partition to its list by an array read, without
+ * allocating.
  *
- * Nodes that know the same epoch must hold equal tables, so members are sorted by id. How a table is chosen is in
- * `placement.ts`; how two of them differ in `difference.ts`.
+ * Members are sorted by id, so that nodes in the same epoch hold identical tables. `placement.ts` computes
+ * tables, and `difference.ts` compares them.
  */
 
 import { byteString, utf8Bytes } from '../base/bytes.ts';
@@ -16,33 +16,33 @@ import { SLOT_COUNT } from './slots.ts';
 
 export const PARTITION_COUNT_DEFAULT = 1024;
 export const REPLICA_COUNT_DEFAULT = 3;
-/** Bounds of what a table may say, so that one from a peer cannot ask for absurd memory. */
+/** Limits that keep a table received from a peer from using unbounded memory. */
 export const MEMBER_COUNT_MAX = 1024;
 const REPLICA_COUNT_MAX = 15;
 export const WEIGHT_MAX = 1_000_000;
 const ID_LENGTH_MAX = 256;
 
-/** A node as the ring sees it. */
+/** The properties of a node that affect placement. */
 export interface RingMember {
   /** The node id, unique in the table. */
   readonly id: string;
-  /** Its share relative to the others: above 0, up to `WEIGHT_MAX`. */
+  /** Its relative share: above 0, up to `WEIGHT_MAX`. */
   readonly weight: number;
-  /** What it fails together with: a rack, a host or a data centre. */
+  /** Its failure domain: a rack, host or data center. */
   readonly zone: string;
 }
 
 /** How many partitions a member has. */
 export interface Shares {
-  /** Of how many it is the primary. */
+  /** Partitions of which it is the primary. */
   readonly primaries: number;
-  /** Of how many it holds a replica, as primary or not. */
+  /** Partitions of which it is a replica, including as primary. */
   readonly replicas: number;
 }
 
 const noShares: Shares = Object.freeze({ primaries: 0, replicas: 0 });
 
-/** What a table is made of; `lists` holds `min(replicaCount, members.length)` indices a partition. */
+/** A table's data. `lists` holds `min(replicaCount, members.length)` member indexes per partition. */
 export interface TableContent {
   readonly epoch: number;
   readonly partitionCount: number;
@@ -54,12 +54,12 @@ export interface TableContent {
 export class Table {
   /** The topology epoch, from 1. */
   readonly epoch: number;
-  /** Sorted by id; an index into it is a member's number in this table only. */
+  /** Sorted by id. A member's index is valid only in this table. */
   readonly members: readonly RingMember[];
   /** A power of two, up to 16,384. */
   readonly partitionCount: number;
   readonly slotsPerPartition: number;
-  /** N, the number of replicas wanted. */
+  /** N, the replication factor. */
   readonly replicaCount: number;
   /** The number of replicas a list has: N, or the number of members if that is less. */
   readonly listLength: number;
@@ -70,11 +70,11 @@ export class Table {
   readonly #preferenceLists: readonly (readonly string[])[];
   readonly #indexOfId: ReadonlyMap<string, number>;
   readonly #standIns: (readonly string[] | undefined)[];
-  /** Counted at the first question: those who look on ask several times a second. */
+  /** Computed on first use and cached, because monitoring asks several times a second. */
   #shares: readonly Shares[] | undefined;
   #hash: number | undefined;
 
-  /** @throws CodedError `invalid` if the content is not a table; the message names the fault. */
+  /** @throws CodedError `invalid`, naming the fault, if the content is not a valid table */
   constructor(content: TableContent) {
     checkContent(content);
     this.epoch = content.epoch;
@@ -97,7 +97,7 @@ export class Table {
     this.#preferenceLists = preferenceLists;
   }
 
-  /** The partition of a slot (0 to 16,383): a run of contiguous slots. */
+  /** Returns the partition of a slot (0 to 16,383). A partition is a contiguous range of slots. */
   partitionOfSlot(slot: number): number {
     return slot >>> this.#shift;
   }
@@ -123,9 +123,9 @@ export class Table {
   }
 
   /**
-   * The nodes that may stand in for absent replicas of a slot, best first: everybody not on its list,
-   * in the order a clockwise walk of the ring meets them (Dynamo, section 4.6). Members that own no
-   * partition come last. Computed once a partition, at the first call.
+   * Returns a slot's fallback nodes, best first: all members outside its preference list, in the order of a
+   * clockwise ring walk (Dynamo, section 4.6). Members that are the primary of no partition come last. Cached
+   * per partition.
    */
   standIns(slot: number): readonly string[] {
     const partition = slot >>> this.#shift;
@@ -151,7 +151,7 @@ export class Table {
     return this.#indexOfId.has(id);
   }
 
-  /** Whether a node is on the preference list of a slot. */
+  /** Returns true if a node is in a slot's preference list. */
   isReplica(slot: number, id: string): boolean {
     return this.preferenceList(slot).includes(id);
   }
@@ -181,7 +181,7 @@ export class Table {
     return counts;
   }
 
-  /** How many partitions a node has; none for an unknown id. Counted once a table. */
+  /** Returns a node's partition counts; zero for an unknown id. Cached. */
   sharesOf(id: string): Shares {
     this.#shares ??= this.#countShares();
     return this.#shares[this.indexOf(id)] ?? noShares;
@@ -200,7 +200,7 @@ export class Table {
     return this.#hash;
   }
 
-  /** Whether two tables say exactly the same, epoch included. */
+  /** Returns true if two tables are identical, including their epoch. */
   equals(other: Table): boolean {
     if (this === other) return true;
     return this.hash === other.hash && this.#text() === other.#text();

@@ -1,16 +1,14 @@
 /**
- * One client connection: bytes in, commands out to the dispatcher, replies back in order.
+ * One client connection: parses commands, passes them to the executor, and writes the replies in order.
  *
- * While too many commands are under way or too many replies wait to be taken, no commands are taken (what was read
- * stays in the parser, and soon the socket is not read any more): a client that reads more slowly than we answer
- * fills the buffers of its own machine, not ours. Replies are written once a turn of the event loop, so that all of
- * a turn leave in one write, and those of all clients one after the other.
+ * Backpressure: while too many commands are in flight or too many replies are unread, parsing stops, and soon
+ * so does reading from the socket. A slow client thus fills its own machine's buffers, not the node's. The
+ * exception is a client that reads nothing, because it may be writing a whole pipeline first
+ * (`stall-watch.ts`). Its commands are still executed and its replies buffered, up to a limit at which it is
+ * closed.
  *
- * From a client that takes none of its replies commands are taken again: it may have to write all it has to say
- * before it reads (`stall-watch.ts`). Its replies are buffered, up to a limit at which it is closed.
- *
- * Replies go into a writer borrowed from the server for the turn, so that an idle connection holds no
- * buffer, and from there to `output.ts`.
+ * Replies are written once per event-loop iteration, in a single write. They are encoded into a writer
+ * borrowed from the server, so an idle connection holds no buffer, and then go to `output.ts`.
  */
 
 import type { Socket } from 'node:net';
@@ -27,45 +25,48 @@ import { type Protocol, type Reply, ReplyQueue, type ReplySink, type TicketPool 
 import { StallWatch } from './stall-watch.ts';
 import type { ServerStatistics } from './statistics.ts';
 
-/** What runs commands: the command layer's dispatcher, or a fake in tests. */
+/** Executes commands: the command layer's dispatcher, or a fake in tests. */
 export interface Executor {
-  /** Told the time about once a second (monotonic, milliseconds), to measure rates. */
+  /** Called about once a second with the monotonic time in milliseconds, to measure rates. */
   readonly statistics?: { sampleRate(now: number, inputBytes: number, outputBytes: number): void };
-  /** What a GET may answer, bytes: so much is expected of a new connection, until its traffic shows less. */
+  /**
+   * The largest possible GET reply. A new connection is assumed to have replies of this size until its
+   * traffic shows otherwise.
+   */
   readonly replyBytesMax?: number;
   /**
-   * @param args only good during the call: their bytes are written to afterwards
-   * @param complete called exactly once, during the call or later; with undefined for no reply
+   * @param args valid only during the call; their memory is reused afterwards
+   * @param complete called exactly once, during the call or later; undefined means no reply
    */
   execute(session: Session, args: readonly Uint8Array[], complete: (reply: Reply) => void): void;
 }
 
-/** What connections share; implemented by the server. */
+/** The state that connections share; implemented by the server. */
 export interface ConnectionHost {
   readonly limits: ServerLimits;
   readonly executor: Executor;
   readonly statistics: ServerStatistics;
   readonly tickets: TicketPool;
   readonly log: Log;
-  /** Buffers of all clients together are over the limit: commands are to be refused. */
+  /** True if the total buffers of all clients exceed the limit, so commands must be rejected. */
   readonly overfull: boolean;
-  /** They are over half of it: none is given more than its share. */
+  /** True if they exceed half the limit, so stalled clients get no extra buffering. */
   readonly crowded: boolean;
-  /** The connection has something to do in `flush`. */
+  /** Schedules the connection's `flush`. */
   dirtied(connection: Connection): void;
-  /** The bytes buffered for a connection changed by `difference`. */
+  /** Reports that a connection's buffered bytes changed by `difference`. */
   buffered(difference: number): void;
   takeWriter(): ByteWriter;
   giveWriter(writer: ByteWriter): void;
   closed(connection: Connection): void;
 }
 
-/** Output beyond this is written before the turn is over. */
+/** Output above this size is written out before the iteration ends. */
 const writeBytes = 256 * 1024;
-/** While no commands are taken, so much is still read: enough to notice a client that leaves. */
+/** While parsing is paused, this much input is still read, in order to notice a disconnect. */
 const inputBytesPause = 64 * 1024;
 
-/** So many replies may be due where something is to follow them. */
+/** Maximum length of the reply queue for a callback to be queued behind it. */
 const followersMax = 32_768;
 
 const letterMask = 0x20;
@@ -84,41 +85,47 @@ export class Connection implements SessionLink, ReplySink {
   readonly #replies: ReplyQueue;
   readonly #output: Output;
   #writer: ByteWriter | undefined;
-  /** Messages of this turn that are not in the writer yet, and their bytes: thousands of clients may get the same. */
+  /**
+   * This iteration's push messages that are not yet in the writer. They are copied late, because thousands of
+   * clients may share one.
+   */
   #messages: Uint8Array[] = [];
   #messageBytes = 0;
-  /** What is to follow the reply of the command that is being handed over, or those before one that blocks. */
+  /**
+   * Callbacks to run after the reply of the command being dispatched, or after the replies that precede a
+   * blocking command.
+   */
   #following: (() => void)[] = [];
-  /** What the host was told last by `buffered`. */
+  /** The amount last reported through `host.buffered`. */
   #bufferedBytes = 0;
 
   #authenticated: boolean;
   #dirty = false;
   #parsing = false;
-  /** No commands are taken from the parser. */
+  /** True while backpressure stops parsing. */
   #paused = false;
-  /** What a command or its reply is expected to take: as the largest of late. */
+  /** The expected size of a command or reply: a decaying maximum of recent ones. */
   #expectedBytes: number;
   readonly #stall: StallWatch = new StallWatch(() => this.#onWatched());
-  /** No more commands are taken: after QUIT, a protocol error, a kill. */
+  /** True once no more commands are accepted: after QUIT, a protocol error or a kill. */
   #closing = false;
-  /** The peer will send no more. */
+  /** True once the client has closed its sending side. */
   #inputEnded = false;
-  /** When our end was closed and the peer was left to hang up; 0 before. */
+  /** When this side was closed and began to wait for the client to close; 0 before that. */
   #endedAt = 0;
-  /** The socket is closed. The session may have ended before. */
+  /** True once the socket is closed. The session may have ended earlier. */
   #gone = false;
-  /** Since when the client has not shown the password. */
+  /** Since when the client has been unauthenticated. */
   #unauthenticatedSince: number;
   /**
-   * When bytes came last, when a command was last under way, and since when output is over the soft limit and nothing
-   * of it taken (or 0).
+   * When bytes last arrived, when a command was last in flight, and since when output has been stuck above
+   * the soft limit (or 0).
    */
   #arrivedAt: number;
   #commandAt: number;
   #softSince = 0;
 
-  /** @param now monotonic, milliseconds, as all times here. */
+  /** @param now monotonic milliseconds, like all times in this class */
   constructor(socket: Socket, host: ConnectionHost, options: SessionOptions, now: number) {
     this.#socket = socket;
     this.#host = host;
@@ -140,7 +147,7 @@ export class Connection implements SessionLink, ReplySink {
     socket.on('close', () => this.#onClose());
   }
 
-  // What the session and the server ask.
+  // The interface for the session and the server.
 
   get inputBytesQueued(): number {
     return this.#parser.bufferedBytes;
@@ -163,7 +170,7 @@ export class Connection implements SessionLink, ReplySink {
     this.#host.statistics.commandRefusedAt = performance.now();
   }
 
-  /** Whether it takes no more commands. */
+  /** True if the connection accepts no more commands. */
   get closing(): boolean {
     return this.#closing;
   }
@@ -177,7 +184,7 @@ export class Connection implements SessionLink, ReplySink {
     this.#markDirty();
   }
 
-  /** Closes it for a reason of ours, which is counted and logged. */
+  /** Closes the connection for a server-side reason, and counts and logs that. */
   cut(event: string, fields: LogFields = {}): void {
     if (this.#gone) return;
     this.#host.statistics.connectionsCut++;
@@ -185,14 +192,14 @@ export class Connection implements SessionLink, ReplySink {
     this.#destroy();
   }
 
-  /** The same, for what it was sent and did not take. */
+  /** Like `disconnect`, for a client that does not read its output. */
   cutForOutput(event: string, fields: LogFields = {}): void {
     const subscriptions = this.session.listener?.size ?? 0;
     if (subscriptions > 0) this.#host.statistics.subscribersCut++;
     this.cut(event, { outputBytes: this.outputBytesQueued, subscriptions, ...fields });
   }
 
-  /** Checks what time does: silence, slowness. Called about once a second. */
+  /** Enforces the timeouts. Called about once a second. */
   sweep(now: number): void {
     const { limits } = this.#host;
     if (this.#endedAt > 0) {
@@ -229,7 +236,7 @@ export class Connection implements SessionLink, ReplySink {
 
   // Input.
 
-  /** @param chunk only good during the call */
+  /** @param chunk valid only during the call */
   #onData(chunk: Uint8Array): void {
     if (this.#closing) return;
     const host = this.#host;
@@ -243,7 +250,10 @@ export class Connection implements SessionLink, ReplySink {
     this.#account();
   }
 
-  /** The client has closed its sending side, and perhaps is gone: only a blocked command might never end. */
+  /**
+   * The client has closed its sending side and may be gone. Pending replies are still sent, unless a blocking
+   * command might never finish.
+   */
   #onEnd(): void {
     this.#inputEnded = true;
     if (this.session.blocked) this.#destroy();
@@ -260,7 +270,7 @@ export class Connection implements SessionLink, ReplySink {
     this.#account();
   }
 
-  /** Hands over commands until there are no more, or no more may be taken. */
+  /** Dispatches commands until the input is exhausted or backpressure applies. */
   #parse(): void {
     if (this.#parsing) return;
     this.#parsing = true;
@@ -295,7 +305,7 @@ export class Connection implements SessionLink, ReplySink {
     if (this.#closing || this.#writer !== undefined) this.#markDirty();
   }
 
-  /** Runs one command; true if it was answered at once. */
+  /** Executes one command. Returns true if it completed synchronously. */
   #take(args: readonly Uint8Array[], arrivedAt: number): boolean {
     const name = args[0]!;
     const length = name.length;
@@ -329,9 +339,9 @@ export class Connection implements SessionLink, ReplySink {
   }
 
   /**
-   * Whether commands under way leave room for more, in their number and in the bytes of them and of their replies.
+   * Returns true if the commands in flight are below the limits on their count and expected bytes.
    *
-   * @param share of the limits that counts, 0 to 1
+   * @param share the fraction of the limits to apply, from 0 to 1
    */
   #mayBeUnderWay(share: number): boolean {
     const { limits } = this.#host;
@@ -345,14 +355,14 @@ export class Connection implements SessionLink, ReplySink {
     return Math.min(limits.outputBytesPause, limits.outputBytesHard / 4);
   }
 
-  /** Whether replies may be buffered for a peer that takes none. */
+  /** Returns true if more replies may be buffered for a stalled client. */
   #mayPileUp(): boolean {
     if (!this.#stall.stalled) return false;
     this.#account();
     return !this.#host.crowded && this.outputBytesQueued < this.#host.limits.outputBytesHard * 0.75;
   }
 
-  /** Whether commands are taken again, as far as it is up to the replies that wait. */
+  /** Returns true if the queued output allows parsing to resume. */
   #hasRoom(): boolean {
     return this.outputBytesQueued <= this.#outputBytesPause / 2 || this.#mayPileUp();
   }
@@ -370,7 +380,7 @@ export class Connection implements SessionLink, ReplySink {
     this.#account();
   }
 
-  /** Takes commands again, if what stopped that has gone by half, or would never go. */
+  /** Resumes parsing once the backlog has halved, or if the client has stalled. */
   #resume(): void {
     if (!this.#mayBeUnderWay(0.5) || !this.#hasRoom()) return;
     this.#paused = false;
@@ -390,7 +400,7 @@ export class Connection implements SessionLink, ReplySink {
     this.close('after-replies');
   }
 
-  /** A browser was made to talk to us, by a page that guesses ports: nothing of it may be run. */
+  /** A web page has made a browser connect to this port. None of its input may be executed. */
   #failHttp(): false {
     this.cut('client-speaks-http', {
       meaning: 'a POST or Host: line came to the Redis port: possibly a cross-protocol attack; closed',
@@ -412,13 +422,17 @@ export class Connection implements SessionLink, ReplySink {
     else if (!this.#encode(writer, value, protocol)) return;
     const length = writer.length - before;
     const surplus = this.#expectedBytes - length;
-    // Learnt at once, forgotten by and by, and by replies only: of what is under way nothing is known yet.
+    // The estimate rises immediately and decays slowly. Only replies lower it, since the size of pending ones
+    // is unknown.
     this.#expectedBytes = surplus > 0 ? this.#expectedBytes - surplus / 64 : length;
     if (!this.#parsing) this.#markDirty();
     if (writer.length > writeBytes || !this.#authenticated) this.#write();
   }
 
-  /** A short command may ask for one large value many times. False: it is given up, well past the limit, and the connection is closed. */
+  /**
+   * Encodes a reply, which can be huge if a short command requests one large value many times. Well past the
+   * output limit, it closes the connection and returns false.
+   */
   #encode(writer: ByteWriter, value: RespValue, protocol: Protocol): boolean {
     writer.bytesMax = 2 * (this.#host.limits.outputBytesHard + writeBytes);
     try {
@@ -443,7 +457,7 @@ export class Connection implements SessionLink, ReplySink {
 
   afterReplies(act: () => void): void {
     if (this.session.closed) return;
-    // Behind a command that blocks it might wait for ever: it follows those before that.
+    // A blocking command might never finish, so the callback runs after the replies that precede it.
     const isBehind = this.session.blocked && this.#replies.length > 1;
     if (this.#parsing || isBehind) this.#following.push(act);
     else if (this.session.blocked) act();
@@ -451,7 +465,7 @@ export class Connection implements SessionLink, ReplySink {
     else this.cutForOutput('client-invalidations-over-limit');
   }
 
-  /** The writer of this turn, with all messages that came before what is to be written now. */
+  /** Returns this iteration's writer, after appending any earlier push messages to it. */
   #openWriter(): ByteWriter {
     this.#writer ??= this.#host.takeWriter();
     if (this.#messageBytes === 0) return this.#writer;
@@ -483,7 +497,7 @@ export class Connection implements SessionLink, ReplySink {
     this.#host.dirtied(this);
   }
 
-  /** Writes the output of the turn, and does what had to wait for that. */
+  /** Writes out the iteration's output, then closes or resumes the connection if that is due. */
   flush(): void {
     this.#dirty = false;
     if (this.session.closed) return;
@@ -494,7 +508,7 @@ export class Connection implements SessionLink, ReplySink {
     this.#account();
   }
 
-  /** Nothing is left to be said, and nothing will be asked. */
+  /** Returns true if all replies are written and no more commands will arrive. */
   #isDone(): boolean {
     if (this.#replies.length > 0 || !this.#output.handedOver) return false;
     return this.#closing || (this.#inputEnded && !this.#paused);
@@ -523,7 +537,10 @@ export class Connection implements SessionLink, ReplySink {
     }
   }
 
-  /** Whether more waits than may for long, or a peer that takes nothing keeps us from reading. */
+  /**
+   * Starts or clears the soft-limit timer. It runs while output exceeds the soft limit, or a stalled client
+   * keeps parsing paused.
+   */
   #noteSoft(now: number): void {
     const waits =
       this.#output.queuedBytes > this.#host.limits.outputBytesSoft ||
@@ -540,11 +557,11 @@ export class Connection implements SessionLink, ReplySink {
     this.#host.buffered(difference);
   }
 
-  // The end.
+  // Closing.
 
   /**
-   * All replies are written: ends our side, and gives the peer a little time to read them. The session ends first, so that who
-   * sees the end of the connection no longer counts as a subscriber, or as one who is told for another.
+   * Closes this side after the last reply, and gives the client time to read it. The session ends first, so a
+   * client that sees the close no longer counts as a subscriber or as a redirect target for invalidations.
    */
   #end(): void {
     this.session.end();

@@ -1,7 +1,6 @@
 /**
- * What commands may know of the process they run in: the other clients, memory and processor time, the
- * password, the settings. Everything is measured or counted when asked; nothing is made up to look like
- * Redis.
+ * The server context that commands see: other clients, memory and CPU usage, the password and the settings.
+ * All values are measured on request; none is invented to resemble Redis.
  */
 
 import { createHash } from 'node:crypto';
@@ -11,7 +10,7 @@ import type { Session } from '../commands/core/session.ts';
 import type { Random } from '../ports/random.ts';
 import type { ServerStatistics } from './statistics.ts';
 
-/** What the process knows of its storage; see `ServerFigures` for the words. */
+/** A description of the node's storage; see `ServerFigures` for the fields. */
 export interface StorageFacts {
   readonly engine: string;
   readonly durable: boolean;
@@ -26,12 +25,12 @@ export interface ProcessFactsOptions {
   /** Path of the configuration file, or empty. */
   readonly configFile: string;
   readonly random: Random;
-  /** Left out: clients need none. */
+  /** Omitted if clients need no password. */
   readonly password?: string;
   readonly storage: StorageFacts;
 }
 
-/** What the facts take from the RESP server; `RespServer` has it. */
+/** The subset of `RespServer` that the context uses. */
 export interface ServerView {
   readonly port: number;
   readonly limits: { readonly clientsMax: number };
@@ -39,7 +38,7 @@ export interface ServerView {
   sessions(): Iterable<Session>;
 }
 
-/** How often waiting commands are looked at, milliseconds. */
+/** Polling interval for waiting commands. */
 const pollIntervalMs = 5;
 
 export class ProcessFacts implements ServerFacts {
@@ -68,7 +67,9 @@ export class ProcessFacts implements ServerFacts {
     this.runId = runId;
   }
 
-  /** Gives it the server, which is made after the commands, which are made after this. */
+  /**
+   * Sets the server, which is constructed later because it depends on the commands, and they on this context.
+   */
   attach(server: ServerView): void {
     this.#server = server;
   }
@@ -123,12 +124,12 @@ export class ProcessFacts implements ServerFacts {
     this.#poller ??= setInterval(() => this.#runChecks(), pollIntervalMs);
   }
 
-  /** Calls `act` at an interval until `close`. For work that never ends, which `poll` would do too often. */
+  /** Calls `callback` at an interval until `close`. For permanent work, which `poll` would run too often. */
   repeat(intervalMs: number, act: () => void): void {
     this.#repeated.push(setInterval(act, intervalMs).unref());
   }
 
-  /** Ends the timers; checks that still wait are forgotten. */
+  /** Stops the timers and drops pending checks. */
   close(): void {
     for (const timer of this.#repeated) clearInterval(timer);
     this.#checks = [];

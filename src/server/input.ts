@@ -1,22 +1,21 @@
 /**
- * The input of connections, read into memory that is used again.
+ * Reads accepted sockets into one shared, reused buffer.
  *
- * For each read Node.js makes 64 KiB of new memory and gives most of it back. Sockets that it dials can read into a
- * buffer of ours instead (`onread` of `net.Socket`); those that it accepts do the same once they are given what such a
- * socket has. That is not documented. So a socket made here for comparison shows whether it is as we know it, and if
- * not, there are the usual events.
- *
- * All sockets share one buffer. What was read is good until `take` returns.
+ * Node.js allocates 64 KiB for each read and discards most of it. A dialed socket can read into the caller's
+ * buffer instead (`onread` of `net.Socket`), and so can an accepted one if given the same internal fields.
+ * That is undocumented, so a probe socket checks that the fields exist; otherwise 'data' events are used.
  */
 
 import { Socket } from 'node:net';
 
 const bufferBytes = 64 * 1024;
 
-/** What is read from a socket is handed here. */
+/** Receives a chunk, which is valid only until the call returns. */
 type Take = (chunk: Uint8Array) => void;
 
-/** What a socket has that reads into a buffer of its maker: under symbols that only such a socket shows. */
+/**
+ * The shared buffer, and the private symbols under which a socket stores its `onread` buffer and callback.
+ */
 interface Way {
   readonly buffer: Uint8Array;
   readonly bufferKey: symbol;
@@ -44,14 +43,14 @@ function findWay(): Way | undefined {
 
 const way = findWay();
 
-/** Hands all that comes from an accepted socket to `take`. */
+/** Passes all input of an accepted socket to `onChunk`. */
 export function readFrom(socket: Socket, take: Take): void {
   const { _handle: handle } = socket as unknown as { _handle?: Handle | null };
   if (way === undefined || typeof handle?.useUserBuffer !== 'function') {
     socket.on('data', take);
     return;
   }
-  // Somebody looked how the client speaks, and gave back what came.
+  // TLS detection may have read the first bytes and put them back.
   const early = socket.readableLength > 0 ? (socket.read() as Uint8Array | null) : null;
   if (early !== null) process.nextTick(take, early);
   const { buffer, bufferKey, callbackKey } = way;

@@ -1,6 +1,6 @@
 /**
- * The limits of the RESP server: how much one client, and all of them together, may ask of the node. Every
- * buffer a client can fill has its bound here. docs/internals/resp-server.md tells what happens at each.
+ * The RESP server's limits, per client and in total. Every buffer that a client can fill is bounded here.
+ * docs/internals/resp-server.md describes what happens at each limit.
  */
 
 import {
@@ -13,40 +13,46 @@ const KiB = 1024;
 const MiB = 1024 * KiB;
 
 export interface ServerLimits {
-  /** Connections at a time; one more is told so and closed. */
+  /** Maximum concurrent connections; further ones get an error and are closed. */
   readonly clientsMax: number;
-  /** A client that completes no command for so long is closed, milliseconds; 0: never. */
+  /** A client that completes no command for this long is closed; 0 disables it. */
   readonly idleTimeoutMs: number;
-  /** A client that has not shown the password after so long is closed, milliseconds; 0: never. */
+  /** A client that has not authenticated within this time is closed; 0 disables it. */
   readonly handshakeTimeoutMs: number;
-  /** Commands of one connection under way at a time; beyond it the socket is not read. */
+  /** Maximum commands in flight per connection; beyond it the socket is not read. */
   readonly pendingCommandsMax: number;
-  /** The same in bytes of commands and replies, by the largest of late. More would not be stored before its deadline. */
+  /**
+   * The same limit in bytes, estimated from the largest recent command or reply. More could not be stored
+   * before the deadline.
+   */
   readonly pendingBytesMax: number;
-  /** Replies of one connection that its peer has not taken; beyond it the socket is not read, while it takes them. */
+  /** Unread output per connection above which the socket is not read, as long as the client keeps reading. */
   readonly outputBytesPause: number;
-  /** A peer that takes nothing for so long may wait for us to read: we go on, milliseconds. */
+  /** A client that reads nothing for this long may be blocked on writing, so the server resumes reading. */
   readonly outputStallMs: number;
   /**
-   * Beyond this the connection is closed at once. Three quarters are for a peer that takes nothing, the rest is for
-   * replies to what is under way.
+   * Output above this closes the connection immediately. A stalled client may fill three quarters; the rest
+   * is for commands in flight.
    */
   readonly outputBytesHard: number;
-  /** Beyond this the connection is closed if the peer takes nothing for `outputSoftMs`. */
+  /** Output above this closes the connection if the client reads nothing for `outputSoftMs`. */
   readonly outputBytesSoft: number;
   readonly outputSoftMs: number;
-  /** Replies a client may leave unread before it has shown the password. */
+  /** Maximum unread output before authentication. */
   readonly outputBytesUnauthenticated: number;
-  /** Queries and replies buffered for all connections; beyond it commands are refused, unread ones too. */
+  /**
+   * Maximum input and output buffered for all connections; beyond it commands are rejected, including those
+   * not yet read.
+   */
   readonly bufferedBytesMax: number;
-  /** What the parser accepts, before and after the password. */
+  /** The parser's limits after and before authentication. */
   readonly request: RequestLimits;
   readonly requestUnauthenticated: RequestLimits;
-  /** How long a client may take to close a connection that we ended, milliseconds. */
+  /** How long a client may take to close a connection that the server has ended. */
   readonly lingerMs: number;
 }
 
-/** As Redis 7 where it has the limit. */
+/** The defaults match Redis 7 where it has the same limit. */
 export const SERVER_LIMITS_DEFAULT: ServerLimits = {
   clientsMax: 10_000,
   idleTimeoutMs: 0,

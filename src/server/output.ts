@@ -1,25 +1,24 @@
 /**
- * The output of one connection: what the client has not taken yet, in as little memory as it is bytes.
+ * A connection's output queue, which uses little more memory than the bytes that it holds.
  *
- * What the operating system takes at once is not copied, and its buffer is used again. Only when it takes no more,
- * output is queued: large pieces as they are, small ones together in one buffer, so that a client that reads slowly
- * costs the bytes it was sent and not a buffer for each. They are handed over in pieces of a bounded size, so that
- * one sees a slow client make progress.
+ * Output that the operating system accepts immediately is not copied, and its buffer is reused. Otherwise it
+ * is queued: large pieces as they are, and small ones coalesced, so a slow client does not cost a buffer per
+ * reply. The queue is written in bounded pieces, which makes a slow client's progress observable.
  */
 
 import type { Socket } from 'node:net';
 import { ByteWriter } from '../base/bytes.ts';
 
-/** What is handed to the socket at a time; larger output is cut. */
+/** Maximum size of one socket write. */
 const pieceBytes = 256 * 1024;
-/** What is smaller is queued together with others. */
+/** Smaller output is coalesced. */
 const smallBytes = 64 * 1024;
 
 export class Output {
   readonly #socket: Socket;
-  /** Bytes that the operating system has not taken, as far as we were told. */
+  /** Bytes that the operating system has not accepted, as of the last refresh. */
   queuedBytes = 0;
-  /** What the socket was not given: in order, the last of it in `#small`. */
+  /** Output not yet passed to the socket, in order; `#small` holds its tail. */
   #waiting: Uint8Array[] = [];
   #small: ByteWriter | undefined;
   #waitingBytes = 0;
@@ -28,7 +27,7 @@ export class Output {
     this.#socket = socket;
   }
 
-  /** Sends what was written to `writer`, which is empty and free for other use afterwards. */
+  /** Sends the contents of `writer`, which is then empty and reusable. */
   send(writer: ByteWriter): void {
     const socket = this.#socket;
     const { length } = writer;
@@ -48,7 +47,7 @@ export class Output {
     this.queuedBytes = socket.writableLength;
   }
 
-  /** Hands over what waits, as much as may be. To be called when the socket has drained. */
+  /** Writes queued output until the socket signals backpressure. Called on 'drain'. */
   pump(): void {
     const socket = this.#socket;
     while (this.#waitingBytes > 0 && !socket.writableNeedDrain) {
@@ -63,17 +62,17 @@ export class Output {
     this.refresh();
   }
 
-  /** Asks the socket how much it still holds. */
+  /** Updates `queuedBytes` from the socket. */
   refresh(): void {
     this.queuedBytes = this.#socket.writableLength + this.#waitingBytes;
   }
 
-  /** Whether the socket was given everything: only then it may be ended. */
+  /** True if all output has been passed to the socket, which may only then be ended. */
   get handedOver(): boolean {
     return this.#waitingBytes === 0;
   }
 
-  /** Forgets what waits. */
+  /** Drops the queued output. */
   clear(): void {
     this.#waiting = [];
     this.#small = undefined;

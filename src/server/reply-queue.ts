@@ -1,48 +1,48 @@
 /**
- * Replies in order. Commands of one connection are under way together and finish in any order; their
- * replies leave in the order the commands came.
+ * Orders replies. A connection's commands run concurrently and finish in any order, but their replies are
+ * sent in request order.
  *
- * Each command gets a `Ticket`, and its reply waits there for those before it. A ticket that was answered is used
- * again, together with its callback (`complete`), so that a command in steady state costs no allocation, no promise
- * and no closure.
+ * Each command gets a `Ticket`, which holds its reply until the earlier ones are sent. Tickets are pooled
+ * together with their callback (`complete`), so in steady state a command allocates no object, promise or
+ * closure here.
  */
 
 import { assert } from '../base/assert.ts';
 import type { RespValue } from '../resp/value.ts';
 
-/** Not in use, or its command is being handed over: a completion now is synchronous. */
+/** Unused, or its command is being dispatched, so a completion now is synchronous. */
 const HANDED = 0;
-/** In the queue, its command under way. */
+/** Queued, with its command in flight. */
 const WAITING = 1;
-/** Answered. In the queue: behind one that is not. */
+/** Completed. If still queued, it waits for an earlier ticket. */
 const ANSWERED = 2;
 
 export type Protocol = 2 | 3;
 
-/** A reply; `undefined` where the client wants none. */
+/** A reply, or `undefined` if the client wants none. */
 export type Reply = RespValue | undefined;
 
-/** Where replies go when it is their turn. Implemented by the connection. */
+/** Receives the replies in order. Implemented by the connection. */
 export interface ReplySink {
-  /** What the client speaks now. */
+  /** The client's current protocol version. */
   readonly protocol: Protocol;
-  /** A reply is due, to be written in the protocol that was spoken when its command completed. */
+  /** Writes a reply in the protocol that was in use when its command completed. */
   reply(value: RespValue, protocol: Protocol): void;
-  /** The same for a command that did not complete at once; `arrivedAt` is what `settle` was given. */
+  /** The same for a reply that was queued; `arrivedAt` is the value passed to `settle`. */
   replyLate(value: RespValue, protocol: Protocol, arrivedAt: number): void;
-  /** The queue got shorter, be it by replies that the client does not want. */
+  /** Called when the queue has shrunk, even if no reply was written. */
   progressed(): void;
 }
 
 export class Ticket {
-  /** To be called once, with the reply. */
+  /** Must be called once, with the reply. */
   readonly complete: (value: Reply) => void;
   state: number = HANDED;
-  /** The reply; or, of no command, what is to be done when all replies before were given. */
+  /** The reply, or a callback to run once all earlier replies are sent. */
   value: Reply | (() => void) = undefined;
   protocol: Protocol = 2;
   arrivedAt = 0;
-  /** Whose it is; undefined in the pool. */
+  /** The owning queue; undefined while pooled. */
   queue: ReplyQueue | undefined = undefined;
   next: Ticket | undefined = undefined;
 
@@ -86,13 +86,13 @@ export class TicketPool {
 }
 
 export class ReplyQueue {
-  /** Commands under way, and those answered that wait for an earlier one. */
+  /** Number of commands in flight, plus completed ones that wait for an earlier one. */
   length = 0;
   readonly #pool: TicketPool;
   readonly #sink: ReplySink;
   #first: Ticket | undefined;
   #last: Ticket | undefined;
-  /** A ticket ready for the next command; one that completed at once comes back here. */
+  /** A ticket for the next command. A ticket that completed synchronously returns here. */
   #spare: Ticket | undefined;
 
   constructor(pool: TicketPool, sink: ReplySink) {
@@ -100,7 +100,7 @@ export class ReplyQueue {
     this.#sink = sink;
   }
 
-  /** A ticket for the next command; `settle` must follow once the command was handed over. */
+  /** Returns a ticket for the next command. `settle` must be called after dispatching it. */
   open(): Ticket {
     let ticket = this.#spare;
     if (ticket === undefined) {
@@ -114,10 +114,10 @@ export class ReplyQueue {
   }
 
   /**
-   * The command of `ticket` was handed over. A reply that it gave at once is written or copied here.
+   * Called after the ticket's command was dispatched. A synchronous reply is written or copied here.
    *
-   * @param arrivedAt when it came in, for `replyLate`.
-   * @returns true if it completed at once and its reply, if one is wanted, went to the sink.
+   * @param arrivedAt the command's arrival time, for `replyLate`
+   * @returns true if it completed synchronously and its reply, if any, went to the sink
    */
   settle(ticket: Ticket, arrivedAt: number): boolean {
     if (ticket.state === HANDED) {
@@ -129,7 +129,7 @@ export class ReplyQueue {
       if (value !== undefined) this.#sink.reply(value, ticket.protocol);
       return true;
     } else if (ticket.value instanceof Uint8Array) {
-      // The next command may write over it.
+      // The next command may overwrite this memory.
       ticket.value = new Uint8Array(ticket.value);
     }
     ticket.arrivedAt = arrivedAt;
@@ -144,7 +144,7 @@ export class ReplyQueue {
     this.length++;
   }
 
-  /** Does something when all replies that are due now were given. */
+  /** Runs `callback` once all currently pending replies have been sent. */
   follow(act: () => void): void {
     if (this.#first === undefined) {
       act();

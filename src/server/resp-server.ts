@@ -1,10 +1,10 @@
 /**
- * The RESP server: accepts Redis clients, and keeps what their connections share.
+ * The RESP server: accepts Redis clients and holds the state that their connections share.
  *
- * A turn of the event loop brings bytes from some of the clients. Each connection parses its own and hands over its
- * commands; one that has replies adds itself to a list. When the inputs at hand are used up, the driver ends the
- * node's turn (one commit, one frame a peer) and calls `flush`: one write a connection on the list. So a busy server
- * makes few, large system calls, and an idle one answers at once.
+ * In each event-loop iteration, connections with input parse and dispatch their commands, and those with
+ * replies mark themselves dirty. When the input is exhausted, the driver ends the node's iteration (one write
+ * batch, one frame per peer) and calls `flush`, which makes one write per dirty connection. A busy server
+ * thus makes few, large system calls, and an idle one replies immediately.
  */
 
 import { createServer, type Server, type Socket } from 'node:net';
@@ -22,26 +22,31 @@ export interface RespServerOptions {
   readonly host: string;
   /** 0 for any free port. */
   readonly port: number;
-  /** May be replaced later, as by CONFIG SET: see `RespServer.limits`. */
+  /** The initial limits. CONFIG SET replaces `RespServer.limits`. */
   readonly limits: ServerLimits;
-  /** Whether a new connection must show a password. Looked at for each. */
+  /** True if a new connection must authenticate. Read for each connection. */
   readonly passwordRequired: boolean;
-  /** Who it is until it says otherwise; see `SessionOptions`. */
+  /** The user of a connection until it authenticates as another; see `SessionOptions`. */
   readonly account?: Account;
-  /** Gives the sockets of clients that come by TLS in plain text: see `src/adapters/net/tls-listener.ts`. Left out, there are none. */
+  /**
+   * Wraps the accept handler to terminate TLS; see `src/adapters/net/tls-listener.ts`. Omitted for plaintext
+   * only.
+   */
   readonly tls?: ((serve: (socket: Socket) => void) => (socket: Socket) => void) | undefined;
-  /** How often timeouts are looked at, milliseconds; 1000 if left out. */
+  /** Interval between timeout checks. Defaults to 1000. */
   readonly sweepIntervalMs?: number;
 }
 
-/** How long `close` waits for clients to take their last replies, milliseconds. */
+/** How long `close` waits for clients to read their last replies. */
 const closeWaitMs = 1000;
 const keepAliveMs = 300_000;
 const backlog = 511;
 const writersMax = 64;
 const writerBytesMin = 16 * 1024;
 const writerBytesMax = 512 * 1024;
-/** Over the limit of buffered bytes by this factor, connections with the largest buffers are closed. */
+/**
+ * When buffered bytes exceed the limit by this factor, the connections with the largest buffers are closed.
+ */
 const evictionFactor = 1.25;
 
 export class RespServer implements ConnectionHost {
@@ -65,10 +70,12 @@ export class RespServer implements ConnectionHost {
   #port = 0;
   #sweeper: NodeJS.Timeout | undefined;
   #whenEmpty: (() => void) | undefined;
-  /** The promise of `shut`, from its first call. */
+  /** The promise from the first call of `stopListening`. */
   #shut: Promise<void> | undefined;
 
-  /** @param turn whoever drives the node; it must call `flush` at the end of each turn it was woken for. */
+  /**
+   * @param turn the node's driver, which must call `flush` at the end of each iteration that it was woken for
+   */
   constructor(options: RespServerOptions, executor: Executor, log: Log, turn: Turn) {
     this.#options = options;
     this.limits = options.limits;
@@ -87,7 +94,7 @@ export class RespServer implements ConnectionHost {
     );
   }
 
-  /** The port it listens on; 0 before. */
+  /** The port it listens on; 0 before `listen`. */
   get port(): number {
     return this.#port;
   }
@@ -96,7 +103,7 @@ export class RespServer implements ConnectionHost {
     return this.#connections.size;
   }
 
-  /** Queries and replies buffered for all connections, bytes. */
+  /** Total input and output buffered for all connections. */
   get bufferedBytes(): number {
     return this.#bufferedBytes;
   }
@@ -108,11 +115,7 @@ export class RespServer implements ConnectionHost {
     }
   }
 
-  /**
-   * Starts to accept.
-   *
-   * @returns the port. Rejects with the error of the system, such as EADDRINUSE.
-   */
+  /** Starts listening and resolves with the port. Rejects with the system's error, such as EADDRINUSE. */
   listen(): Promise<number> {
     const { host, port } = this.#options;
     return new Promise((resolve, reject) => {
@@ -131,15 +134,15 @@ export class RespServer implements ConnectionHost {
     });
   }
 
-  /** Accepts no new connections; those that are open are served on. Settles when they are closed. */
+  /** Stops accepting connections but keeps serving open ones. Resolves when they have closed. */
   shut(): Promise<void> {
     this.#shut ??= new Promise((resolve) => this.#server.close(() => resolve()));
     return this.#shut;
   }
 
   /**
-   * Stops to accept, lets commands under way be answered and replies be taken for up to a second, and
-   * closes what is left. The node must still run while this waits.
+   * Stops accepting, waits up to a second for commands in flight and their replies, then closes all
+   * connections. The node must keep running meanwhile.
    */
   async close(): Promise<void> {
     const stopped = this.shut();
@@ -158,7 +161,7 @@ export class RespServer implements ConnectionHost {
     await stopped;
   }
 
-  /** Writes the replies of the turn. Called by the driver at the end of a turn, after the node's. */
+  /** Writes out the iteration's replies. The driver calls this after ending the node's iteration. */
   flush(): void {
     const dirty = this.#dirty;
     if (dirty.length === 0) return;
@@ -200,7 +203,7 @@ export class RespServer implements ConnectionHost {
     for (const connection of [...this.#connections.values()]) connection.sweep(now);
   }
 
-  // What connections need of it.
+  // The `ConnectionHost` interface.
 
   dirtied(connection: Connection): void {
     if (this.#dirty.push(connection) === 1) this.#turn.wake();
@@ -215,8 +218,8 @@ export class RespServer implements ConnectionHost {
   }
 
   /**
-   * What subscribers do not take must not keep others from being served: beyond a quarter of what may be buffered for
-   * all clients, those with the largest buffers are closed.
+   * Closes the subscribers with the largest buffers until subscribers use at most a quarter of the total
+   * limit, so that they cannot starve other clients.
    */
   #cutSlowSubscribers(): void {
     const listening = [...this.#connections.values()].filter(({ session }) => session.listener !== undefined);

@@ -1,24 +1,24 @@
 /**
- * Tells a client that takes its replies slowly from one that takes none.
+ * Distinguishes a client that reads its replies slowly from one that reads none.
  *
- * Many clients write a whole pipeline before they read the first reply. To stop reading such a client until it has
- * taken its replies would be to wait for ever: it waits for us. A slow one is to be waited for. Which it is shows only
- * in time: the watch runs while replies wait and the connection takes no commands.
+ * Many clients write a whole pipeline before reading the first reply, so applying backpressure to them would
+ * deadlock. A slow reader should get backpressure. Only time tells them apart: the timer runs while replies
+ * are queued and parsing is paused.
  */
 
 export class StallWatch {
-  /** The client took nothing during the last watch, and nothing since. */
+  /** True if the client has read nothing during the last interval or since. */
   stalled = false;
   readonly #onElapsed: () => void;
   #timer: NodeJS.Timeout | undefined;
   #taken = false;
 
-  /** @param onElapsed called after each watch; `stalled` then says how it ended. */
+  /** @param onElapsed called after each interval, with `stalled` updated */
   constructor(onElapsed: () => void) {
     this.#onElapsed = onElapsed;
   }
 
-  /** Watches for so many milliseconds, unless it does already. */
+  /** Starts an interval of `ms`, unless one is running. */
   start(ms: number): void {
     if (this.#timer !== undefined) return;
     this.#taken = false;
@@ -30,7 +30,7 @@ export class StallWatch {
     this.#timer.unref();
   }
 
-  /** The client took some of its replies. */
+  /** Records that the client read some output. */
   noteTaken(): void {
     this.#taken = true;
     this.stalled = false;

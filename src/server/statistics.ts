@@ -1,10 +1,9 @@
 /**
- * What the RESP server counts. Plain numbers, raised in place; read by INFO and by the metrics page.
+ * The RESP server's counters, read by INFO and the metrics endpoint.
  *
- * Latency is measured from the arrival of the bytes that held a command to the moment its reply is handed
- * to the operating system, queueing included. The clock is read once a chunk and once a turn, not twice a
- * command: replies note when their command arrived, and one reading when the turn's output is written
- * serves them all.
+ * Latency runs from the arrival of a command's bytes until its reply is passed to the operating system,
+ * including queueing. The clock is read once per chunk and once per iteration instead of twice per command:
+ * replies record their arrival time, and one reading at write-out serves them all.
  */
 
 import { Histogram } from '../base/histogram.ts';
@@ -14,15 +13,15 @@ const notesMax = 1024;
 export class ServerStatistics {
   connectionsReceived = 0;
   connectionsRejected = 0;
-  /** Connections this side closed because of a limit, a timeout or a broken protocol. */
+  /** Connections that the server closed because of a limit, a timeout or a protocol error. */
   connectionsCut = 0;
-  /** Of these, those that did not take the messages they had subscribed to. */
+  /** Of those, subscribers that did not read their messages. */
   subscribersCut = 0;
   protocolErrors = 0;
   commands = 0;
-  /** Commands refused because buffers of all clients together were too large. */
+  /** Commands rejected because the total client buffers were too large. */
   commandsRefused = 0;
-  /** When a connection, and a command, was last refused: monotonic milliseconds. */
+  /** Monotonic times of the last rejected connection and command. */
   connectionRejectedAt: number = Number.NEGATIVE_INFINITY;
   commandRefusedAt: number = Number.NEGATIVE_INFINITY;
   inputBytes = 0;
@@ -34,7 +33,7 @@ export class ServerStatistics {
   readonly #counts: Float64Array = new Float64Array(notesMax);
   #notes = 0;
 
-  /** Notes `count` replies to commands that arrived at `arrivedAt` (milliseconds, monotonic). */
+  /** Records `count` replies to commands that arrived at `arrivedAt` (monotonic milliseconds). */
   noteReplies(arrivedAt: number, count: number): void {
     const last = this.#notes - 1;
     if (last >= 0 && this.#arrivals[last] === arrivedAt) {
@@ -46,7 +45,7 @@ export class ServerStatistics {
     this.#counts[this.#notes++] = count;
   }
 
-  /** The replies noted so far are written at `now` (milliseconds, monotonic). */
+  /** Adds the recorded replies to the histogram, as written at `now` (monotonic milliseconds). */
   settle(now: number): void {
     for (let i = 0; i < this.#notes; i++) {
       this.latency.record((now - this.#arrivals[i]!) * 1000, this.#counts[i]!);
@@ -54,7 +53,7 @@ export class ServerStatistics {
     this.#notes = 0;
   }
 
-  /** Sets every count to zero, as CONFIG RESETSTAT. */
+  /** Resets all counters, for CONFIG RESETSTAT. */
   reset(): void {
     this.connectionsReceived = 0;
     this.connectionsRejected = 0;

@@ -1,20 +1,16 @@
 /**
- * How one topology becomes the next: pure functions from one epoch to the epoch after it.
+ * Pure functions from one topology epoch to the next. The phases of a change (docs/internals/topology.md):
  *
- * The epochs of a change (docs/internals/topology.md):
+ *           start, with a join      advance        advance          advance
+ *     steady ─────────────▶ enrol ────────▶ copy ─────────▶ switch ─────────▶ steady
+ *     │  ▲                   │              ▲ │
+ *     │  └────── cancel ─────┴──────────────┼─┘
+ *     └── start, without a join ────────────┘
  *
- * ```
- *     begun, somebody comes     advanced        advanced          advanced
- *   steady ─────────────▶ enrol ────────▶ copy ─────────▶ switch ─────────▶ steady
- *    │  ▲                   │              ▲ │
- *    │  └─────── cancelled ─┴──────────────┼─┘
- *    └── begun, nobody comes ──────────────┘
- * ```
- *
- * A member that is lost in the middle (`remove`, `force`) leaves phase and tables as they are: it is only no longer
- * asked. What it still owns by the table is taken away by a change of its own, afterwards (`cleared`). If the
- * change has become pointless by it, `advanced` leads back. Nothing here decides when: that is
- * `src/node/topology/topology-handler.ts`.
+ * Losing a member during a change (`remove`, `force`) keeps the phase and tables; the member is just no
+ * longer contacted. A later change removes it from the tables (`removeGhosts`). If the loss makes the change
+ * impossible, `advanceEpoch` rolls it back. `src/node/topology/topology-handler.ts` decides when these
+ * functions run.
  */
 
 import { assert } from '../base/assert.ts';
@@ -32,40 +28,40 @@ import {
   type TopologyMember,
 } from './topology.ts';
 
-/** How far ahead a forced epoch is of the last one known: no majority that was lost has come that far. */
+/** How far a forced epoch skips ahead, so that it cannot collide with one that the lost majority chose. */
 export const FORCED_EPOCHS = 1000;
 
 export interface Transition {
-  /** The next epoch; the one that was given when there is nothing to do: what is asked for is so already. */
+  /** The next epoch, or the given one if the request is already satisfied. */
   readonly topology: Topology;
-  /** What whoever asks should know: whole sentences. */
+  /** Warnings for the requester, as full sentences. */
   readonly warnings: readonly string[];
 }
 
-/** What a change begins with. */
+/** The parameters of a change's first epoch. */
 interface Beginning {
   readonly kind: ChangeKind;
   readonly nodes: readonly string[];
   readonly gone: readonly string[];
-  /** Everybody who takes part: the members of now, those who come among them, the gone not. */
+  /** All participants: current and joining members, without those that are gone. */
   readonly members: readonly TopologyMember[];
-  /** Those of them that own nothing afterwards. */
+  /** The participants that hold no replicas afterwards. */
   readonly leaving: readonly string[];
   readonly epoch: number;
 }
 
-/** Who asks for a change, and when. */
+/** The id of a requested change, and the time of the request. */
 interface Asker {
   readonly id: number;
   readonly wall: number;
 }
 
 /**
- * The epoch that answers a request.
- * @param changeId drawn at random by whoever asks: 48 bits
- * @param wall wall milliseconds now
- * @throws CodedError `invalid` for what can never be done, `unavailable` for what cannot be done now; the message
- *   says why.
+ * Returns the epoch that results from a request.
+ *
+ * @param changeId 48 random bits, chosen by the requester
+ * @param wall the current wall-clock time in milliseconds
+ * @throws CodedError `invalid` if the request can never succeed, `unavailable` if it cannot succeed now
  */
 export function begun(
   topology: Topology,
@@ -93,8 +89,9 @@ export function begun(
 }
 
 /**
- * The epoch after this one of the change under way: `enrol` becomes `copy`, `copy` becomes `switch`, `switch` becomes
- * `steady`. A change that is in vain goes back: `switch` becomes `copy`, `copy` and `enrol` the `steady` of before.
+ * Returns the next epoch of the change in progress: `enrol` to `copy`, `copy` to `switch`, `switch` to
+ * `steady`. A change that cannot finish is rolled back instead: `switch` to `copy`, and `copy` or `enrol` to
+ * the former `steady`.
  */
 export function advanced(topology: Topology): Topology {
   const { phase, members, read, other, change } = topology;
@@ -118,16 +115,16 @@ export function advanced(topology: Topology): Topology {
 }
 
 /**
- * Whether the change under way cannot end well any more: the node that should come is lost, or so many members
- * that a partition would be left to nobody although one who leaves still holds it. Then nothing needs to be
- * copied, and the next epoch is due as soon as all members know this one.
+ * Returns true if the change in progress cannot finish: the joining node is lost, or all new replicas of a
+ * partition are lost while an old one still holds it. Nothing needs copying then, and the next epoch is due
+ * once all members know this one.
  */
 export function isInVain(topology: Topology): boolean {
   const { phase, read, old, next, change } = topology;
   if (phase === 'steady' || change === undefined || change.gone.length === 0) return false;
   const isLost = (id: string): boolean => !topology.has(id);
   if (phase !== 'switch' && change.nodes.some((id) => isLost(id) && !read.has(id))) return true;
-  // Owners are placed in the next epoch, for those who are left.
+  // In `enrol`, placement is still to be computed, for the surviving members.
   if (old === undefined) return false;
   if (topology.members.every(({ id }) => !next.has(id))) return true;
   for (let partition = 0; partition < next.partitionCount; partition++) {
@@ -138,17 +135,19 @@ export function isInVain(topology: Topology): boolean {
 }
 
 /**
- * Whether a member may go into an epoch `switch` without knowing this one: in a `copy` that a change went back to
- * (`isInVain`), or that was forced while others had gone on. Such a one reads by the new owners, and to go back to the
- * old ones alone it must know this epoch first. The first two epochs of a change cannot follow a `switch`.
+ * Returns true if a member that has not seen this epoch may be in `switch`. That is also possible in a `copy`
+ * that was rolled back to (`mustRollBack`), or forced while others had advanced. Such a member reads from the
+ * new replicas, so it must learn this epoch before the change returns to the old ones alone. The first two
+ * epochs of a change cannot follow a `switch`.
  */
 export function mayFollowSwitch({ phase, epoch, change }: Topology): boolean {
   return phase === 'switch' || (phase === 'copy' && change !== undefined && epoch > change.epoch + 1);
 }
 
 /**
- * Back to the owners of before, the table itself and its members, in the next epoch.
- * @throws CodedError `invalid` when there is nothing to give up, `unavailable` when it is too late.
+ * Returns the next epoch, with the table and members from before the change.
+ *
+ * @throws CodedError `invalid` if there is nothing to cancel, `unavailable` if it is too late
  */
 export function cancelled(topology: Topology): Transition {
   const { phase, change } = topology;
@@ -168,10 +167,11 @@ export function cancelled(topology: Topology): Transition {
 }
 
 /**
- * What a survivor writes by itself when the majority is lost for good: `gone` are asked nothing any more. A change
- * under way goes on without them, so that what was written down here is compatible with whatever epoch the
- * survivors hold: the last one, or the one after it.
- * @throws CodedError `invalid`.
+ * Returns the epoch that a survivor writes unilaterally after the permanent loss of a majority; `gone` are no
+ * longer contacted. A change in progress continues without them, so that the result is compatible with either
+ * epoch that other survivors may hold: the current one or the next.
+ *
+ * @throws CodedError `invalid`
  */
 export function forced(
   topology: Topology,
@@ -197,8 +197,8 @@ export function forced(
 }
 
 /**
- * In a steady epoch whose table names members that were lost during the change before: the change that takes
- * them out of it. Undefined when there are none.
+ * Starts the change that removes, from a steady table, the members lost during the previous change. Returns
+ * undefined if there are none.
  */
 export function cleared(topology: Topology, changeId: number, wall: number): Topology | undefined {
   const { ghosts } = topology;
@@ -207,8 +207,8 @@ export function cleared(topology: Topology, changeId: number, wall: number): Top
 }
 
 /**
- * The same topology once more, as the next epoch: for voters who may not vote on that one, since they forgot
- * whether they did.
+ * Returns the same topology as the next epoch, to get past an epoch on which voters that lost their disks
+ * must abstain.
  */
 export function renewed(topology: Topology): Topology {
   const { phase, members, read, other, change, lost } = topology;
@@ -265,7 +265,8 @@ function removed(topology: Topology, ids: readonly string[], asker: Asker): Tran
   }
   const without = lostMeanwhile(topology, lost, epoch);
   if (without.phase === 'switch' || !isInVain(without)) return { topology: without, warnings: [] };
-  // All members know the epoch before, so this one may lead back at once. Who was to be replaced can be again.
+  // All members know the previous epoch, so this one can roll back immediately. A member that was being
+  // replaced is reinstated, and can be replaced again.
   const { kind, gone } = topology.change!;
   const stayGone = kind === 'replace' ? lost : [...gone, ...lost];
   return { topology: takenBack(topology, stayGone, epoch), warnings: [] };
@@ -292,13 +293,13 @@ function replaced(topology: Topology, id: string, member: TopologyMember, asker:
   return beginning(topology, asker, { kind: 'replace', nodes: [member.id], gone: [id], members });
 }
 
-/** Members that are gone for good are taken out of a steady table. */
+/** Starts the change that removes permanently lost members from a steady table. */
 function withoutLost(topology: Topology, lost: readonly string[], asker: Asker, epoch: number): Topology {
   const members = topology.members.filter(({ id }) => !lost.includes(id));
   return beginning(topology, asker, { kind: 'remove', nodes: lost, gone: lost, members, epoch }).topology;
 }
 
-/** Members are lost while a change is under way: it goes on and asks them nothing. */
+/** Marks members as gone during a change, which continues without them. */
 function lostMeanwhile(topology: Topology, ids: readonly string[], epoch: number): Topology {
   const { phase, read, other, change, members } = topology;
   assert(change !== undefined, 'a change is in progress');
@@ -314,7 +315,7 @@ function lostMeanwhile(topology: Topology, ids: readonly string[], epoch: number
   });
 }
 
-/** The steady epoch of the owners of before; `gone` are lost besides. */
+/** Returns a steady epoch with the placement from before the change, and without the members in `gone`. */
 function takenBack(topology: Topology, gone: readonly string[], epoch: number): Topology {
   const { read, members, lost, change } = topology;
   const before = [...members.filter(({ id }) => read.has(id)), ...lost]
@@ -332,8 +333,8 @@ function takenBack(topology: Topology, gone: readonly string[], epoch: number): 
 }
 
 /**
- * The epoch after `enrol`: owners are placed for the members of now, those who were lost meanwhile not among them.
- * The newcomer of a replacement takes the places of the member it replaces, so that nothing else has to move.
+ * Returns the epoch after `enrol`, with placement computed for the surviving members. A replacement node
+ * inherits the places of the member that it replaces, so nothing else moves.
  */
 function enrolled(topology: Topology, change: TopologyChange, epoch: number): Topology {
   const { members, read, lost } = topology;
@@ -343,7 +344,7 @@ function enrolled(topology: Topology, change: TopologyChange, epoch: number): To
   return new Topology({ epoch, phase: 'copy', members, read, other, change, lost });
 }
 
-/** The first epoch of a change: phase `enrol` if somebody comes, else `copy`. */
+/** Returns the first epoch of a change: `enrol` if a node joins, otherwise `copy`. */
 function beginning(
   topology: Topology,
   asker: Asker,
@@ -366,7 +367,7 @@ function beginning(
       kind,
       id: asker.id,
       nodes,
-      // Those whom an earlier change lost and this table still names are gone as well.
+      // Members lost in an earlier change that this table still lists are gone too.
       gone: [...new Set([...gone, ...topology.ghosts])],
       epoch,
       beganAt: asker.wall,
@@ -376,7 +377,10 @@ function beginning(
   return { topology: next, warnings: shortWarnings(next) };
 }
 
-/** The same table in another epoch, with members renamed: who takes whose places. */
+/**
+ * Returns a copy of the table for another epoch, in which the `renamed` members are replaced by their
+ * successors.
+ */
 function tableWith(
   table: Table,
   epoch: number,
@@ -400,17 +404,21 @@ function tableWith(
   return new Table({ epoch, partitionCount, replicaCount, members, lists });
 }
 
-/** Whether a member owns after the change under way, or now if there is none. */
+/** Returns true if the member is in the table after the change in progress, or now if there is none. */
 function isToOwn(topology: Topology, id: string): boolean {
   return topology.has(id) && (topology.phase === 'enrol' || topology.next.has(id));
 }
 
-/** Those of `ids` that are members still. @throws CodedError `invalid`. */
+/**
+ * Returns those of `ids` that are still members.
+ *
+ * @throws CodedError `invalid`
+ */
 function lostAmong(topology: Topology, ids: readonly string[]): string[] {
   const distinct = [...new Set(ids)];
   if (distinct.length === 0) throw refusal('specify which members are lost');
   const { gone = [], nodes = [], isCancelled } = topology.change ?? {};
-  // A newcomer that is lost is forgotten: nothing is left of the change that was for it.
+  // Losing a joining node cancels its change, which leaves no other trace of it.
   const isGone = (id: string): boolean => gone.includes(id) || (isCancelled === true && nodes.includes(id));
   checkKnown(
     topology,
@@ -423,9 +431,9 @@ function lostAmong(topology: Topology, ids: readonly string[]): string[] {
   return lost;
 }
 
-/** How many partitions have no owner that holds their rows but `ids`, and had one. */
+/** Counts the partitions whose remaining replicas are all in `ids`. */
 function partitionsOnlyOf(topology: Topology, ids: readonly string[]): number {
-  // In every phase those whom reads ask hold all that was acknowledged.
+  // In every phase, the read set holds all acknowledged writes.
   const { read } = topology;
   let count = 0;
   for (let partition = 0; partition < read.partitionCount; partition++) {
@@ -453,7 +461,7 @@ function checkKnown(topology: Topology, ids: readonly string[]): void {
   throw refusal(`${unknown.join(', ')} is not a member; the members are ${shown}`);
 }
 
-/** @throws CodedError `unavailable` while a change is under way. */
+/** @throws CodedError `unavailable` while a change is in progress */
 function checkSteady(topology: Topology, wall: number): void {
   const { phase, change } = topology;
   if (phase === 'steady' || change === undefined) return;
@@ -465,7 +473,7 @@ function checkSteady(topology: Topology, wall: number): void {
   );
 }
 
-/** What differs between a member and what it is said to be, in words; undefined if nothing does. */
+/** Describes how a member differs from the requested one, or returns undefined if they match. */
 function differenceOf(known: TopologyMember | undefined, said: TopologyMember): string | undefined {
   if (known === undefined) return 'name';
   const fields = ['host', 'respPort', 'peerPort', 'httpPort', 'zone', 'weight'] as const;
@@ -474,7 +482,7 @@ function differenceOf(known: TopologyMember | undefined, said: TopologyMember): 
   return differing.map((field) => `${field} (${known[field]}, not ${said[field]})`).join(' and ');
 }
 
-/** What becomes of N, and of the zones, when members go. */
+/** Warns if the change leaves partitions with fewer replicas. */
 function shortWarnings(topology: Topology): string[] {
   const { old, next } = topology;
   if (old === undefined || next.listLength >= old.listLength) return [];

@@ -1,7 +1,6 @@
 /**
- * What every topology must be, whoever wrote it, and what a new member must be to be taken in.
- *
- * A topology from a peer or a disk is trusted in nothing; one that this node computed passes the same checks.
+ * Validates topologies and new members. A topology from a peer or from disk is untrusted; one computed
+ * locally satisfies the same checks.
  */
 
 import { CodedError } from '../base/errors.ts';
@@ -13,12 +12,12 @@ const hostPattern = /^[!-~]{1,253}$/;
 const zoneLengthMax = 64;
 const portMax = 0xffff;
 
-/** An error of the one who asked: nothing was done. */
+/** Returns the error for an invalid request; nothing was changed. */
 export function refusal(fault: string): CodedError {
   return new CodedError('invalid', 'fail', `${fault}; nothing was changed`);
 }
 
-/** @throws CodedError `invalid`: what cannot be used about a member, by itself. */
+/** @throws CodedError `invalid` if one of the member's own fields is invalid */
 export function checkMember(member: TopologyMember): void {
   const { id, host, zone, respPort, peerPort, httpPort } = member;
   if (!idPattern.test(id)) throw refusal(`a node ID is 1 to 64 of A-Z a-z 0-9 . _ -, not "${id}"`);
@@ -45,8 +44,9 @@ export function checkWeight(id: string, weight: number): void {
 }
 
 /**
- * Checks that a member has its addresses for itself. Port 0 is no port.
- * @throws CodedError `invalid`, which names the other.
+ * Checks that no other member uses one of this member's addresses. Port 0 means no port.
+ *
+ * @throws CodedError `invalid`, naming the other member
  */
 export function checkAddresses(member: TopologyMember, others: Iterable<TopologyMember>): void {
   const own = portsOf(member);
@@ -63,8 +63,8 @@ function portsOf({ respPort, peerPort, httpPort }: TopologyMember): number[] {
 }
 
 /**
- * Checks that the parts of a topology fit each other.
- * @throws CodedError `invalid`, with the first fault found.
+ * Checks that a topology is internally consistent.
+ * @throws CodedError `invalid`, with the first fault found
  */
 export function checkTopology(content: TopologyContent): void {
   const { epoch, phase, members, read, other, change } = content;
@@ -83,7 +83,7 @@ export function checkTopology(content: TopologyContent): void {
   for (const { id } of members) if (change.gone.includes(id)) throw invalid(`${id} is a member and gone`);
 }
 
-/** Members and owners are the same ones, but for those that are gone. */
+/** Checks that the members match the nodes in the tables, except for those that are gone or enrolling. */
 function checkEverybody(content: TopologyContent, tables: readonly Table[]): void {
   const { phase, members, read, other, change, lost = [] } = content;
   const next = phase === 'copy' ? other! : read;
@@ -112,12 +112,12 @@ function checkEverybody(content: TopologyContent, tables: readonly Table[]): voi
   }
 }
 
-/** Whether a member owns nothing because it comes, and is waited for. */
+/** Returns true if the member is in no table because it is still enrolling. */
 function isExpected({ phase, change }: TopologyContent, id: string): boolean {
   return phase === 'enrol' && change !== undefined && change.nodes.includes(id);
 }
 
-/** A member as a table has it. */
+/** Returns a member's entry in a table. */
 export function ringMember(table: Table, id: string): RingMember | undefined {
   return table.members[table.indexOf(id)];
 }

@@ -1,18 +1,16 @@
 /**
- * A topology as bytes: what is voted for, sent and kept. Equal topologies have equal bytes.
+ * The encoding of a topology for votes, messages and storage. Equal topologies have equal bytes.
  *
- * ```
- * u8 format 1 · u32 epoch · u8 phase (0 steady, 1 copy, 2 switch, 3 enrol)
- * members     u16 count, each: text id · f64 weight · text zone · text host · u16 RESP, peer and HTTP port
- * lost        as members
- * change      u8 kind (0 none), and if there is one: u48 id · u8 1 if cancelled · u32 epoch · u48 began at ·
- *             u16 count and ids of its nodes · u16 count and ids of those gone
- * read        u32 epoch · u8 log2 of partitions · u8 N · u16 count of owners, each: text id · f64 weight · text
- *             zone · for each partition its owners, primary first, u16 each
- * other       as read; in phases copy and switch only
- * ```
+ *   header   u8 format (1) · u32 epoch · u8 phase (0 steady, 1 copy, 2 switch, 3 enrol)
+ *   members  u16 count, each: text id · f64 weight · text zone · text host · u16 RESP, peer and HTTP port
+ *   lost     like members
+ *   change   u8 kind (0 for none); if present: u48 id · u8 1 if cancelled · u32 epoch · u48 start time
+ *            · u16 count and ids of its nodes · u16 count and ids of those gone
+ *   read     u32 epoch · u8 log2 of partitions · u8 N · u16 member count, each: text id · f64 weight
+ *            · text zone; then each partition's replicas, primary first, u16 each
+ *   other    like read; only in `copy` and `switch`
  *
- * Texts are UTF-8 after a u16 length. 1024 partitions of three replicas are 6 KiB a table.
+ * A text is a u16 length followed by UTF-8. A table of 1024 partitions with three replicas takes 6 KiB.
  */
 
 import { ByteReader, ByteWriter, byteString, readU32, utf8Bytes, utf8Text } from '../base/bytes.ts';
@@ -56,16 +54,17 @@ export function encodeTopology(topology: Topology): Uint8Array {
 }
 
 /**
- * The epoch that the bytes of a topology begin with, without reading them: those of a large cluster take milliseconds,
- * and most that come tell what is known. 0 for what can be none.
+ * Returns the epoch of an encoded topology, or 0 if the bytes cannot be one. Decoding a large topology takes
+ * milliseconds, and most received ones are already known.
  */
 export function encodedEpoch(bytes: Uint8Array): number {
   return bytes.length > 5 && bytes[0] === format ? readU32(bytes, 1) : 0;
 }
 
 /**
- * The topology of bytes that may come from anywhere.
- * @throws CodedError `protocol` or `invalid`: bytes that are none, or one that contradicts itself.
+ * Decodes a topology from untrusted bytes.
+ *
+ * @throws CodedError `protocol` if they are malformed, `invalid` if the topology is inconsistent
  */
 export function decodeTopology(bytes: Uint8Array): Topology {
   const reader = new ByteReader(bytes);
@@ -95,7 +94,7 @@ function writeMembers(writer: ByteWriter, members: readonly TopologyMember[]): v
   }
 }
 
-/** In the order of their ids. */
+/** Members must be sorted by id. */
 function readMembers(reader: ByteReader): TopologyMember[] {
   const members: TopologyMember[] = [];
   for (let count = readCount(reader); count > 0; count--) {
@@ -151,7 +150,7 @@ function writeTable(writer: ByteWriter, table: Table): void {
   }
 }
 
-/** What a table must be besides, its constructor checks. */
+/** The `Table` constructor does the remaining validation. */
 function readTable(reader: ByteReader): Table {
   const epoch = reader.u32();
   const partitionCount = 2 ** Math.min(reader.u8(), Math.log2(SLOT_COUNT) + 1);
@@ -199,7 +198,7 @@ function readText(reader: ByteReader): string {
   return utf8Text(reader.raw(length));
 }
 
-/** A count of members, or of members that are gone. */
+/** Reads a count of members or ids. */
 function readCount(reader: ByteReader): number {
   const count = reader.u16();
   if (count > MEMBER_COUNT_MAX) throw malformed('count');

@@ -1,12 +1,12 @@
-/** What a member is in an epoch, in a word that people are shown. */
+/** A member's state in an epoch, as shown to operators. */
 
 import type { Topology } from './topology.ts';
 
 /**
- * - `owning`: it owns by both tables, or there is only one.
- * - `joining`: it will own after the change under way; in phase `enrol` it is waited for.
- * - `leaving`: it did before.
- * - `gone`: it is no member, though a table may still name it; it is asked nothing.
+ * - `owning`: it is in both tables, or in the only one.
+ * - `joining`: it is only in the table after the change; in `enrol`, the change waits for it.
+ * - `leaving`: it is only in the table before the change.
+ * - `gone`: it is no longer a member and is not contacted, although a table may still list it.
  */
 export type MemberState = 'owning' | 'joining' | 'leaving' | 'gone';
 

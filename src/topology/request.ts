@@ -1,25 +1,25 @@
-/** What may be asked of the topology. `changes.ts` says what becomes of it. */
+/** A request to change the topology. `changes.ts` computes the resulting epoch. */
 
 import type { NodeId } from '../ports/transport.ts';
 import type { TopologyMember } from './topology.ts';
 
 export type TopologyRequest =
-  /** A node comes. One that is a member already, or comes already, is no error. */
+  /** Adds a node. Succeeds without a change if it is already a member or joining. */
   | { readonly kind: 'join'; readonly member: TopologyMember }
-  /** A member gives away what it holds, and goes. */
+  /** Decommissions a member: it hands over its data and leaves. */
   | { readonly kind: 'leave'; readonly id: NodeId }
   /**
-   * Members that will not come back: what they held is rebuilt from the others. Their processes must be ended.
-   * The one request that is taken while another change is under way: it would wait for them for ever.
+   * Removes dead members, whose data is rebuilt from the other replicas. Their processes must be stopped.
+   * Accepted even during another change, which would otherwise wait for them forever.
    */
   | { readonly kind: 'remove'; readonly ids: readonly NodeId[] }
-  /** A new node takes the place of a member that will not come back. */
+  /** Replaces a dead member with a new node. */
   | { readonly kind: 'replace'; readonly id: NodeId; readonly member: TopologyMember }
   | { readonly kind: 'weight'; readonly id: NodeId; readonly weight: number }
-  /** Gives up the change under way, while its data are still being copied. */
+  /** Cancels the change in progress, as long as it has not finished copying. */
   | { readonly kind: 'cancel' }
   /**
-   * Goes on without members that are lost for good although most are: the operator asserts that they are, and
-   * accepts that what only they held is gone. Asked of one node only.
+   * Continues without permanently lost members even if they are a majority. The operator asserts that they
+   * are dead, and accepts losing the data that only they held. Must be sent to only one node.
    */
   | { readonly kind: 'force'; readonly gone: readonly NodeId[] };

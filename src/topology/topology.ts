@@ -1,21 +1,21 @@
 /**
- * The topology: who the members are and who owns what, in one epoch. An immutable value.
+ * The topology: the members and replica sets of one epoch. An immutable value.
  *
- * The next epoch is agreed on by the members of this one (`src/paxos`) and copied by everybody. Moving a partition
- * from one owner to another takes three epochs, so that nodes that are one epoch apart never harm one another (online
- * schema change: Rae et al., F1, VLDB 2013; joint quorums: Raft, Ongaro and Ousterhout 2014, section 6). Where
- * members come that own nothing yet, an epoch goes before in which they are only members (`enrol`): no quorum counts
- * on a node that may not have started.
+ * The members of each epoch choose the next by Paxos (`src/paxos`), and all nodes copy it. Moving a partition
+ * takes three epochs, so that nodes one epoch apart stay consistent (online schema change: Rae et al., F1,
+ * VLDB 2013; joint quorums: Raft, Ongaro and Ousterhout 2014, section 6). A join starts with an extra epoch,
+ * `enrol`, in which the new node is a member without replicas, so that no quorum depends on a node that may
+ * not have started.
  *
- * | phase    | reads ask  | a write needs W of    | ends when every member says                          |
- * |----------|------------|-----------------------|------------------------------------------------------|
- * | `steady` | `read`     | `read`                |                                                      |
- * | `enrol`  | `read`=old | `read`                | that it knows the epoch, and reaches those who come  |
- * | `copy`   | `read`=old | `read` and of `other` | that it knows the epoch, and holds what it is to get |
- * | `switch` | `read`=new | `read` and of `other` | that it knows the epoch, and owes nobody anything    |
+ * | phase    | reads use  | a write needs W of | ends when every member knows the epoch and |
+ * |----------|------------|--------------------|--------------------------------------------|
+ * | `steady` | `read`     | `read`             |                                            |
+ * | `enrol`  | `read`=old | `read`             | reaches the joining nodes                  |
+ * | `copy`   | `read`=old | `read` and `other` | has copied the partitions it gains         |
+ * | `switch` | `read`=new | `read` and `other` | has delivered its hints, if it is leaving  |
  *
- * No epoch is proposed before every member has told that it knows the one before it durably: so at any
- * time two epochs are in use, and they follow each other. docs/internals/topology.md has the argument.
+ * No epoch is proposed until every member has durably stored the previous one, so at most two consecutive
+ * epochs are in use. See docs/internals/topology.md for the safety argument.
  */
 
 import { assert } from '../base/assert.ts';
@@ -34,39 +34,39 @@ export type TopologyPhase = 'steady' | 'enrol' | 'copy' | 'switch';
 
 export type ChangeKind = 'join' | 'leave' | 'remove' | 'replace' | 'weight';
 
-/** A change of the members or their weights that is under way, or the one that led to this epoch. */
+/** A change of members or weights: the one in progress, or the one that led to this epoch. */
 export interface TopologyChange {
   readonly kind: ChangeKind;
-  /** Drawn by whoever asked, so that it can tell its own change from another: 48 bits. */
+  /** 48 random bits, by which the requester recognizes its own change. */
   readonly id: number;
-  /** Members that come, or whose weight changes, or that go. For `replace` the new one. */
+  /** The members that join, leave or change weight. For `replace`, the new one. */
   readonly nodes: readonly string[];
-  /** Members that are gone for good and are asked nothing any more (`remove`, `replace`). */
+  /** Members that are permanently lost and no longer contacted (`remove`, `replace`). */
   readonly gone: readonly string[];
   /** The first epoch of the change. */
   readonly epoch: number;
-  /** Wall milliseconds of whoever asked. */
+  /** The requester's wall-clock time in milliseconds. */
   readonly beganAt: number;
-  /** It was given up, and led back to the owners of before: said in phase `steady`. */
+  /** True in a `steady` epoch if the change was rolled back. */
   readonly isCancelled?: boolean;
 }
 
-/** The greatest epoch: frames carry it in 32 bits. */
+/** The highest epoch; frames carry it in 32 bits. */
 export const EPOCH_MAX = 0xffff_ffff;
 
 export interface TopologyContent {
   readonly epoch: number;
   readonly phase: TopologyPhase;
-  /** Everybody who takes part: the owners by `read` and by `other`, those who come, without those that are gone. */
+  /** All participants: the nodes in `read` and `other` and the joining nodes, without those that are gone. */
   readonly members: readonly TopologyMember[];
   readonly read: Table;
   readonly other: Table | undefined;
   readonly change: TopologyChange | undefined;
-  /** See `Topology.lost`; none when left out. */
+  /** See `Topology.lost`. Defaults to empty. */
   readonly lost?: readonly TopologyMember[];
 }
 
-/** Whether there are owners before and owners after in a phase: a second table. */
+/** Returns true if the phase has both an old and a new table. */
 export function hasTwoTables(phase: TopologyPhase): boolean {
   return phase === 'copy' || phase === 'switch';
 }
@@ -76,13 +76,13 @@ export class Topology {
   readonly phase: TopologyPhase;
   /** Sorted by id. */
   readonly members: readonly TopologyMember[];
-  /** The owners that reads ask and clients are told of. */
+  /** The table that reads use and that clients see. */
   readonly read: Table;
-  /** The owners that writes must reach besides; undefined in phases `steady` and `enrol`. */
+  /** The table that writes must also reach; undefined in `steady` and `enrol`. */
   readonly other: Table | undefined;
-  /** The change under way; in phase `steady` the one that led here, undefined in a founding epoch. */
+  /** The change in progress. In `steady`, the one that led here; undefined in the bootstrap epoch. */
   readonly change: TopologyChange | undefined;
-  /** In phases `enrol` and `copy`, members that the change takes for gone, as they were: members again if it is cancelled. */
+  /** In `enrol` and `copy`, the members that the change declares gone. A cancel reinstates them. */
   readonly lost: readonly TopologyMember[];
   readonly #byId: ReadonlyMap<string, TopologyMember>;
 
@@ -99,7 +99,7 @@ export class Topology {
     this.#byId = new Map(this.members.map((member) => [member.id, member]));
   }
 
-  /** Epoch 1: the members of a configuration, with `read` placed for them. */
+  /** Returns the bootstrap epoch for the configured members and their initial table. */
   static founding(members: readonly TopologyMember[], read: Table): Topology {
     return new Topology({
       epoch: read.epoch,
@@ -120,15 +120,16 @@ export class Topology {
   }
 
   /**
-   * Those who decide on the next epoch: the members that reads ask now. So a newcomer that never comes holds nobody
-   * up, and neither does one that is going. All members if there is no such one (force).
+   * The members that choose the next epoch: those that serve reads. So neither a joining node that never
+   * starts nor a member that has handed over its reads can block it. All members if none serves reads (after
+   * `force`).
    */
   get voters(): readonly TopologyMember[] {
     const asked = this.members.filter(({ id }) => this.read.has(id));
     return asked.length > 0 ? asked : this.members;
   }
 
-  /** Members that are to own and that reads do not ask yet, in phases `enrol` and `copy`. */
+  /** The joining members, which serve no reads yet; empty except in `enrol` and `copy`. */
   get newcomers(): readonly TopologyMember[] {
     if (this.phase !== 'enrol' && this.phase !== 'copy') return [];
     return this.members.filter(({ id }) => !this.read.has(id));
@@ -138,14 +139,14 @@ export class Topology {
     return this.read.partitionCount;
   }
 
-  /** Ids that a table still names although they are members no more: they are gone, and asked nothing. */
+  /** Ids that a table still lists although they are no longer members. They are not contacted. */
   get ghosts(): string[] {
     const named = this.other === undefined ? [this.read] : [this.read, this.other];
     const ids = new Set(named.flatMap(({ members }) => members.map(({ id }) => id)));
     return [...ids].filter((id) => !this.#byId.has(id)).sort();
   }
 
-  /** Whether the change under way changes who holds a partition (the set, not the order). */
+  /** Returns true if the change in progress alters the partition's replica set, ignoring order. */
   isMoving(partition: number): boolean {
     if (this.other === undefined) return false;
     const read = this.read.preferenceListOfPartition(partition);
@@ -153,18 +154,18 @@ export class Topology {
     return read.length !== other.length || read.some((id) => !other.includes(id));
   }
 
-  /** Whether a node is to hold the rows of a partition: by either table. */
+  /** Returns true if the node is a replica of the partition in either table. */
   isHolder(partition: number, id: string): boolean {
     if (this.read.preferenceListOfPartition(partition).includes(id)) return true;
     return this.other?.preferenceListOfPartition(partition).includes(id) ?? false;
   }
 
-  /** The owners before the change, in phases `copy` and `switch`. */
+  /** The table before the change; defined in `copy` and `switch`. */
   get old(): Table | undefined {
     return this.phase === 'copy' ? this.read : this.other;
   }
 
-  /** The owners after the change, in phases `copy` and `switch`; else those of now. */
+  /** The table after the change in `copy` and `switch`; otherwise the current one. */
   get next(): Table {
     return this.phase === 'copy' ? this.other! : this.read;
   }

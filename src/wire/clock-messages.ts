@@ -1,10 +1,9 @@
 /**
- * The message that spreads the timestamp offset (`src/causality/timestamp-offset.ts`), since protocol 7. It is sent only while the
- * offset is not zero: first on every new connection, before each PING, and to all members when the offset rises.
+ * The message that propagates the timestamp offset (`src/causality/timestamp-offset.ts`), since protocol 7.
+ * It is sent only while the offset is not zero: first on every new connection, before each PING, and to all
+ * members when the offset rises.
  *
- * ```
- * TIMESTAMP_OFFSET   u48 offset, u48 timestamp from which it applies; both milliseconds
- * ```
+ *   TIMESTAMP_OFFSET   u48 offset, u48 timestamp from which it applies; both in milliseconds
  */
 
 import type { ByteWriter } from '../base/bytes.ts';

@@ -1,15 +1,13 @@
 /**
- * Messages by which a node finds out whether its disk lost data (`src/node/recovery/disk-loss-detector.ts`).
+ * Messages with which a node detects that its disk has lost data (`src/node/recovery/disk-loss-detector.ts`).
  *
- * A node that starts asks each member what it remembers of it (ASK, TELL). Once it is sure that its disk is whole, it
- * tells them now and then how far it has come (MARK), so that they have something to remember.
+ * A starting node asks each member for its record of this node (ASK, TELL). Once it has verified its disk, it
+ * periodically reports its durable progress (MARK), which the members store.
  *
- * ```
- * ASK     —                                        answered by TELL with the same id
- * TELL    20 bytes flushed up to | u8 known | record, if known
- * MARK    record                                   "this is what I hold durably, and I am sure of it"
- * record  u32 generation | u48 actor | u48 reserved | u48 time, u16 logical of the mark
- * ```
+ *   ASK     no body; answered by TELL with the same id
+ *   TELL    20-byte flush mark | u8 1 if a record follows | record
+ *   MARK    record: the sender's verified durable state
+ *   record  u32 generation | u48 actor | u48 reserved | u48 time, u16 logical of the mark
  */
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
@@ -21,14 +19,14 @@ export const DISK_RECORD_ASK = 60;
 export const DISK_RECORD_TELL = 61;
 export const DISK_RECORD_MARK = 62;
 
-/** Where a member stood when it was last sure of itself. */
+/** A member's durable state as of its last report. */
 export interface DiskRecord {
-  /** How often it had lost its disk. */
+  /** How many times it has lost its disk. */
   readonly generation: number;
   readonly actor: number;
   /** Counters of that actor below this may have been issued. */
   readonly reserved: number;
-  /** The greatest clock reading that its disk is known to have reached. */
+  /** The highest clock reading known to be durable on its disk. */
   readonly time: number;
   readonly logical: number;
 }
@@ -38,8 +36,8 @@ export function writeDiskRecordAsk(writer: ByteWriter, id: number): void {
 }
 
 /**
- * @param flushedUpTo the stamp of the last flush: whoever lost its disk must know it before it answers
- * @param record undefined: "I never met you".
+ * @param flushedUpTo the flush mark, which a node that lost its disk must learn before it serves requests
+ * @param record undefined if the sender has no record of the asker
  */
 export function writeDiskRecordTell(
   writer: ByteWriter,
@@ -58,7 +56,7 @@ export function writeDiskRecordMark(writer: ByteWriter, record: DiskRecord): voi
   writeDiskRecord(writer, record);
 }
 
-/** Bytes of a record, in messages and on disk. */
+/** Size of a record, in messages and on disk. */
 export const DISK_RECORD_BYTES = 24;
 
 export function writeDiskRecord(writer: ByteWriter, record: DiskRecord): void {
@@ -69,7 +67,7 @@ export function writeDiskRecord(writer: ByteWriter, record: DiskRecord): void {
   writer.u16(record.logical);
 }
 
-/** @throws CodedError `protocol` when bytes are missing. */
+/** @throws CodedError `protocol` if the message is truncated */
 export function readDiskRecord(reader: ByteReader): DiskRecord {
   const generation = reader.u32();
   const actor = reader.u48();
@@ -78,7 +76,7 @@ export function readDiskRecord(reader: ByteReader): DiskRecord {
   return { generation, actor, reserved, time, logical: reader.u16() };
 }
 
-/** @throws CodedError `protocol` when bytes are missing. */
+/** @throws CodedError `protocol` if the message is truncated */
 export function readDiskRecordTell(reader: ByteReader): {
   readonly flushedUpTo: Uint8Array;
   readonly record: DiskRecord | undefined;

@@ -1,9 +1,10 @@
 /**
- * Frame splitter: a stream of bytes in, whole frames out (`src/wire/frame.ts` says what a frame is).
+ * Splits a byte stream into frames (see `src/wire/frame.ts`).
  *
- * A frame that lies whole inside one chunk is handed out as a view of it, without a copy. One that spans chunks is
- * gathered in a buffer that doubles as bytes arrive: the declared length is never allocated ahead, so a peer that
- * lies about it costs only what it really sends, and each byte is copied a bounded number of times.
+ * A frame contained in one chunk is returned as a view, without copying. A frame that spans chunks is
+ * collected in a buffer that doubles as bytes arrive. The declared length is never allocated in advance, so a
+ * peer that lies about it costs only what it actually sends, and each byte is copied a bounded number of
+ * times.
  */
 
 import { readU32 } from '../base/bytes.ts';
@@ -16,16 +17,16 @@ const frameBytesMin = 9;
 const gatherBytesMin = 4096;
 
 export class FrameSplitter {
-  /** Frames above this are refused; may be changed between frames, also from within `onFrame`. */
+  /** Larger frames are rejected. May be changed between frames, including from `onFrame`. */
   frameBytesMax: number;
   readonly #onFrame: (frame: Uint8Array) => void;
-  /** Bytes of a frame that is not complete yet; undefined while there are none. */
+  /** The bytes of an incomplete frame, if any. */
   #gathered: Uint8Array | undefined = undefined;
   #gatheredLength = 0;
 
   /**
-   * @param onFrame gets each whole frame, length field included, in order. The frame may be a view of
-   *   the chunk that was pushed; the splitter never writes to it again.
+   * @param onFrame receives each complete frame in order, including its length field. The frame may be a view
+   *   of the pushed chunk; the splitter never modifies it afterwards.
    */
   constructor(onFrame: (frame: Uint8Array) => void, frameBytesMax: number = FRAME_BYTES_MAX) {
     this.#onFrame = onFrame;
@@ -38,8 +39,9 @@ export class FrameSplitter {
   }
 
   /**
-   * Takes the next bytes of the stream.
-   * @throws CodedError `protocol` when a length is impossible; the stream cannot be read on after it.
+   * Consumes the next bytes of the stream.
+   *
+   * @throws CodedError `protocol` for an invalid length, after which the stream is unusable
    */
   push(chunk: Uint8Array): void {
     let offset = this.#gathered === undefined ? 0 : this.#gather(chunk);
@@ -47,14 +49,14 @@ export class FrameSplitter {
       const length = this.#checkedLength(readU32(chunk, offset));
       const end = offset + length;
       if (end > chunk.length) break;
-      // Not `subarray`: of a Node.js Buffer that is a Buffer again, whose `slice` does not copy.
+      // Not `subarray`, which on a Node.js Buffer returns a Buffer, whose `slice` does not copy.
       this.#onFrame(new Uint8Array(chunk.buffer, chunk.byteOffset + offset, length));
       offset = end;
     }
     if (offset < chunk.length) this.#keep(chunk, offset, chunk.length);
   }
 
-  /** Completes the frame begun in earlier chunks, as far as `chunk` goes. @returns bytes used. */
+  /** Continues a frame begun in earlier chunks. Returns the number of bytes consumed. */
   #gather(chunk: Uint8Array): number {
     let used = 0;
     if (this.#gatheredLength < lengthBytes) {

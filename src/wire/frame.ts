@@ -1,19 +1,18 @@
 /**
- * Frames: what travels between two nodes. One frame holds all messages of one turn for one peer, so
- * that a busy node pays for one checksum and one socket write for many requests.
+ * The frame format between nodes. One frame holds all messages of an event-loop iteration for one peer, so a
+ * busy node pays for one checksum and one socket write per many requests.
  *
- * ```
- * u32 length of the whole frame | u32 CRC-32 of what follows
- *   | u8 protocol version | u32 boot id of the sender | u48 sequence number
- *   | u32 topology epoch of the sender
- *   | message | message …
- * ```
+ *   u32 length of the whole frame | u32 CRC-32 of what follows
+ *     | u8 protocol version | u32 sender's boot id | u48 sequence number
+ *     | u32 sender's topology epoch
+ *     | message | message …
  *
- * A frame carries the version of its connection, and is read by it.
+ * A frame carries its connection's protocol version and is decoded according to it.
  *
- * Frames are numbered over the whole run of the sending process, which its *boot id* names, a number drawn at random when
- * it starts. A receiver (`FrameOrder`) takes only frames above the last it took of that process. A doubled or overtaken
- * frame is then no worse than a lost one, which everything above must bear anyway.
+ * Sequence numbers increase over the lifetime of the sending process, which is identified by a random *boot
+ * id*. The receiver (`FrameOrder`) accepts only frames numbered above the last one from that process. A
+ * duplicated or reordered frame is thus no worse than a lost one, which the layers above must tolerate
+ * anyway.
  */
 
 import { type ByteWriter, readU32, readU48, writeU32, writeU48 } from '../base/bytes.ts';
@@ -21,12 +20,12 @@ import { crc32 } from '../base/crc32.ts';
 import { CodedError } from '../base/errors.ts';
 
 /**
- * Raised when a message changes its bytes, or a new one comes. A connection is opened in the latest version that both ends speak
- * (`handshake.ts`), and whoever writes to it asks for that version where the bytes differ.
+ * Incremented when an encoding changes or a message is added. A connection uses the latest version that both
+ * ends speak (`handshake.ts`), and senders check it where encodings differ.
  */
 export const PROTOCOL_VERSION = 7;
 
-/** The oldest version that is still spoken, so that a cluster can be upgraded one node at a time. */
+/** The oldest supported version, for rolling upgrades. */
 export const PROTOCOL_VERSION_LEAST = 6;
 
 const versionAt = 8;
@@ -37,12 +36,13 @@ const epochAt = 19;
 /** Bytes before the first message of a frame. */
 export const FRAME_HEADER_BYTES = 23;
 
-/** A frame above this is a broken or hostile peer: the connection is closed. */
+/** A larger frame indicates a broken or hostile peer, and closes the connection. */
 export const FRAME_BYTES_MAX: number = 64 * 1024 * 1024;
 
 /**
- * Begins a frame: leaves room for the header that `sealFrame` fills in.
- * @param version of the connection the frame is for.
+ * Begins a frame, reserving the header that `sealFrame` fills in.
+ *
+ * @param version the connection's protocol version
  */
 export function openFrame(writer: ByteWriter, version: number = PROTOCOL_VERSION): void {
   writer.u32(0);
@@ -53,23 +53,24 @@ export function openFrame(writer: ByteWriter, version: number = PROTOCOL_VERSION
   writer.u32(0);
 }
 
-/** Whether an opened frame has no message yet. */
+/** Returns true if an open frame has no message yet. */
 export function isFrameEmpty(writer: ByteWriter): boolean {
   return writer.length <= FRAME_HEADER_BYTES;
 }
 
 /**
- * Fills in the header and hands out the frame; the writer starts over.
- * @param bootId of the sender, a u32.
- * @param sequence above that of every frame the process sent to this peer before, below 2^48.
- * @param epoch of the topology in force at the sender, a u32.
+ * Fills in the header, returns the frame and resets the writer.
+ *
+ * @param bootId the sender's boot id, a u32
+ * @param sequence above that of every earlier frame from this process to this peer, and below 2^48
+ * @param epoch the sender's current topology epoch, a u32
  */
 export function sealFrame(writer: ByteWriter, bootId: number, sequence: number, epoch = 0): Uint8Array {
   sealFrameInPlace(writer, bootId, sequence, epoch);
   return writer.take();
 }
 
-/** The same, but the frame is a view of the writer's memory: whoever has it decides when that is free. */
+/** Like `sealFrame`, but returns a view of the writer's memory. The caller decides when to reuse it. */
 export function sealFrameInPlace(
   writer: ByteWriter,
   bootId: number,
@@ -117,27 +118,27 @@ export function frameEpoch(frame: Uint8Array): number {
   return readU32(frame, epochAt);
 }
 
-/** The place of a checked frame among those of its process. */
+/** The sequence number of a checked frame. */
 export function frameSequence(frame: Uint8Array): number {
   return readU48(frame, sequenceAt);
 }
 
 /**
- * The number of the last frame that a receiver took of one peer: a frame of the same process with that number or a
- * smaller one is refused. Another boot id is that of a later process, as its transport hands over nothing of an earlier
- * one (`src/ports/transport.ts`).
+ * Tracks the last sequence number accepted from one peer, and rejects frames of the same process that are not
+ * above it. A different boot id means a later process, because the transport delivers nothing more from an
+ * earlier one (`src/ports/transport.ts`).
  */
 export class FrameOrder {
   #bootId: number | undefined = undefined;
   #sequence = -1;
-  /** Whether frames were missing between the one taken last and the one before it. */
+  /** True if frames were lost before the last accepted one. */
   hasGap = false;
-  /** Whether the frame taken last is the first of a process. */
+  /** True if the last accepted frame is the first from its process. */
   isFirst = false;
-  /** Whether it is that, and the process before it was met too: the peer was started anew. */
+  /** True if, in addition, an earlier process was seen: the peer has restarted. */
   isReborn = false;
 
-  /** Takes a checked frame. @returns false if it is doubled, or behind a later one: it must not be read. */
+  /** Records a checked frame. Returns false if it is a duplicate or out of order and must be dropped. */
   take(frame: Uint8Array): boolean {
     const bootId = readU32(frame, bootIdAt);
     const sequence = readU48(frame, sequenceAt);

@@ -1,13 +1,11 @@
 /**
- * The messages of membership beside PING and PONG (`src/membership`).
+ * The failure detector's indirect probes (`src/membership`). Gossip itself travels as a blob in each PING and
+ * PONG.
  *
- * A node that does not hear a member asks others whether they do. Silence is no answer: HEARD is sent only when the
- * member answered. The gossip itself travels as a blob in each PING and PONG.
+ * A node that cannot reach a member asks others to ping it. There is no negative reply.
  *
- * ```
- * PROBE      text id of the member      answered by HEARD if that member answers
- * HEARD      text id of the member
- * ```
+ *   PROBE   text member id; answered by HEARD if that member replies
+ *   HEARD   text member id
  */
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
@@ -17,19 +15,19 @@ import { writeFamilyHead } from './messages.ts';
 export const GOSSIP_PROBE = 20;
 export const GOSSIP_HEARD = 21;
 
-/** "Ping this member, and tell me if it answers." */
+/** Asks the receiver to ping `target` and to report a reply. */
 export function writeGossipProbe(writer: ByteWriter, target: NodeId): void {
   writeFamilyHead(writer, GOSSIP_PROBE, 0);
   writer.text(target);
 }
 
-/** "It answered me after you asked." */
+/** Reports that `target` replied after the probe was requested. */
 export function writeGossipHeard(writer: ByteWriter, target: NodeId): void {
   writeFamilyHead(writer, GOSSIP_HEARD, 0);
   writer.text(target);
 }
 
-/** The body of both. */
+/** Reads the body of either message. */
 export function readGossipTarget(reader: ByteReader): NodeId {
   return reader.text();
 }

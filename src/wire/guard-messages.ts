@@ -1,12 +1,12 @@
 /**
- * Writes that name what they were made from.
+ * Writes that carry the timestamps of the rows that they were computed from.
  *
- * GUARDED: "store these rows, all of them, if you know nothing newer of their keys than this".
+ * CONDITIONAL_WRITE stores all its rows, provided that the replica holds nothing newer than the given
+ * timestamp for any key. The reply is STORED once the rows are durable, or REFUSED; READ_EQUAL if there were
+ * no rows. A replica with a newer row stores nothing and replies READ_STAMP.
  *
- * Where rows came along it is answered by STORED when they are durable, or by REFUSED; else by READ_EQUAL. Who knows something
- * newer stores nothing and answers READ_STAMP.
- *
- * OVER: a WRITE, with the stamp of the row that this one was made from and knows all of: who holds exactly that need not merge.
+ * OVER is a WRITE with the timestamp of the row that it supersedes. A replica that holds exactly that row
+ * need not merge.
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
@@ -18,12 +18,12 @@ export const OVER: number = FAMILY_GUARDED * 10 + 1;
 
 const stampBytes = 20;
 
-/** A key that a round looked at. */
+/** A key in a batch's read set. */
 export interface GuardedKey {
   readonly rowKey: ByteString;
-  /** The newest that the asker knows of. */
+  /** The newest timestamp that the sender knows for the key. */
   readonly base: Uint8Array;
-  /** What is to be held from now on; undefined for a key that was only looked at. */
+  /** The new row; undefined if the key was only read. */
   readonly row: Uint8Array | undefined;
 }
 
@@ -51,7 +51,11 @@ export function writeOver(
   writer.blob(row);
 }
 
-/** Reads the body of a GUARDED. @throws CodedError `protocol` for one cut short. */
+/**
+ * Reads the body of a CONDITIONAL_WRITE.
+ *
+ * @throws CodedError `protocol` if it is truncated
+ */
 export function readGuarded(reader: ByteReader): GuardedKey[] {
   const keys: GuardedKey[] = [];
   for (let left = reader.u32(); left > 0; left--) {

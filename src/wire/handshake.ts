@@ -1,19 +1,17 @@
 /**
- * The handshake: the first frame each way on a connection between two nodes.
+ * The handshake: the first frame in each direction of a connection between nodes.
  *
- * The one who dials says hello: which protocol and cluster it speaks for, who it is, and whom it
- * believes it has reached. The one who was dialled answers welcome, or a refusal in words that an
- * operator can act on. Only after a welcome do message frames follow.
+ * The dialing node sends a hello with its protocol version, cluster, id, and the id that it expects to reach.
+ * The other node replies with a welcome, or with a refusal whose reason an operator can act on. Message
+ * frames follow only after a welcome.
  *
- * ```
- * u32 length | u32 CRC-32 of what follows | 'DURE' | u8 kind | body
- * ```
+ *   u32 length | u32 CRC-32 of what follows | 'DURE' | u8 kind | body
  *
- * The layout never changes with the protocol version, which is a field of the hello: two versions can always tell
- * each other why they do not fit. The version of a hello that was welcomed is the version of the connection. The one
- * who dials begins with the latest it speaks; refused for that (`isVersionRefusal`: the first words of the reason
- * never change either), it says hello again in the version before, down to the oldest it speaks. The boot id
- * is drawn at random when a process starts: a peer that shows another one was restarted.
+ * This layout is independent of the protocol version, so any two releases can report why they are
+ * incompatible. The version of the accepted hello becomes that of the connection. The dialing node offers its
+ * latest version first, and after each version refusal the previous one, down to its oldest; the prefix of
+ * that reason never changes either (`isVersionRefusal`). The boot id is random per process, so a new one
+ * means that the peer has restarted.
  */
 
 import {
@@ -29,7 +27,7 @@ import { crc32 } from '../base/crc32.ts';
 import { CodedError } from '../base/errors.ts';
 import type { NodeId } from '../ports/transport.ts';
 
-/** A handshake frame above this is not one. */
+/** Maximum size of a handshake frame. */
 export const HANDSHAKE_BYTES_MAX = 4096;
 
 const magic = 0x44555245; // 'DURE'
@@ -37,27 +35,27 @@ const kindHello = 1;
 const kindWelcome = 2;
 const kindRefusal = 3;
 
-/** What the dialling node says first. */
+/** The dialing node's first message. */
 export interface Hello {
   readonly kind: 'hello';
   readonly protocolVersion: number;
   readonly clusterName: ByteString;
   /** The sender. */
   readonly nodeId: NodeId;
-  /** Whom the sender believes it dialled. */
+  /** The node that the sender expects to have reached. */
   readonly nodeIdExpected: NodeId;
-  /** A u32 drawn at random by the sender's process when it started. */
+  /** A random u32 that identifies the sender's process. */
   readonly bootId: number;
 }
 
-/** The dialled node accepts the connection. */
+/** Accepts the connection. */
 export interface Welcome {
   readonly kind: 'welcome';
   readonly nodeId: NodeId;
   readonly bootId: number;
 }
 
-/** The dialled node does not, and says why. */
+/** Rejects the connection, with a reason. */
 export interface Refusal {
   readonly kind: 'refusal';
   readonly reason: string;
@@ -65,7 +63,7 @@ export interface Refusal {
 
 export type Handshake = Hello | Welcome | Refusal;
 
-/** The frame of a handshake message. */
+/** Encodes a handshake message as a frame. */
 export function encodeHandshake(message: Handshake): Uint8Array {
   const writer = new ByteWriter(128);
   writer.u32(0);
@@ -97,8 +95,9 @@ export function encodeHandshake(message: Handshake): Uint8Array {
 }
 
 /**
- * Reads a handshake frame.
- * @throws CodedError `protocol` when it is not one, `corrupt` when its checksum is wrong.
+ * Decodes a handshake frame.
+ *
+ * @throws CodedError `protocol` if it is malformed, `corrupt` if its checksum is wrong
  */
 export function decodeHandshake(frame: Uint8Array): Handshake {
   const reader = new ByteReader(frame);
@@ -141,9 +140,9 @@ function readBody(reader: ByteReader): Handshake {
   }
 }
 
-/** What the dialled node knows of itself and its cluster. */
+/** A node's identity and view of its cluster, against which a hello is checked. */
 export interface HandshakeIdentity {
-  /** The versions it speaks: the latest, and the oldest. */
+  /** The latest and the oldest protocol version that it speaks. */
   readonly protocolVersion: number;
   readonly protocolVersionLeast: number;
   readonly clusterName: ByteString;
@@ -151,13 +150,13 @@ export interface HandshakeIdentity {
   readonly bootId: number;
   /** Every member of the cluster, this node included. */
   readonly memberIds: ReadonlySet<NodeId>;
-  /** The topology they are the members of. */
+  /** The topology epoch of `memberIds`. */
   readonly epoch: number;
 }
 
 const versionRefusal = 'wrong protocol version';
 
-/** Whether a hello was refused for its version: an older one may be welcome. */
+/** Returns true if a hello was refused for its version, so an older one may be accepted. */
 export function isVersionRefusal(reason: string): boolean {
   return reason.startsWith(versionRefusal);
 }
@@ -180,13 +179,10 @@ export function explainRefusal(peer: NodeId, reason: string): string {
   return `${reason.slice(0, reason.lastIndexOf(';'))}; ${firstReleaseAdvice(peer)}`;
 }
 
-/** Members are named up to so many. */
+/** Maximum number of members listed in a refusal. */
 const namesMax = 8;
 
-/**
- * Whether a hello may be welcomed.
- * @returns undefined if so, else the reason in words for the logs at both ends.
- */
+/** Validates a hello. Returns undefined to accept it, or the reason for refusing it, which both ends log. */
 export function checkHello(mine: HandshakeIdentity, hello: Hello): string | undefined {
   if (hello.clusterName !== mine.clusterName) {
     return `wrong cluster: "${hello.clusterName}" dialled a node of cluster "${mine.clusterName}"`;

@@ -1,6 +1,6 @@
 /**
- * The one message of hints: "keep this row for that member, who is away". It is answered like a WRITE, by STORED when
- * the hint is durable or by REFUSED; the row is later delivered as a WRITE.
+ * The hinted handoff message: HINT asks a node to store a row for an unavailable member. Like a WRITE, it is
+ * answered by STORED once durable, or by REFUSED. The row is later delivered as a WRITE.
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
@@ -27,7 +27,11 @@ export function writeHint(
   writer.blob(row);
 }
 
-/** Reads the body of a HINT. @throws CodedError `protocol` for one cut short. */
+/**
+ * Reads the body of a HINT.
+ *
+ * @throws CodedError `protocol` if it is truncated
+ */
 export function readHint(reader: ByteReader): HintMessage {
   const target = reader.text();
   const rowKey = reader.text();

@@ -1,7 +1,7 @@
 /**
- * Messages of a horizon round (`src/node/tombstones/horizon-round.ts`): FENCE asks a replica to take no late rows
- * stamped up to a time, and is answered by FENCED or FENCE_REFUSED; HORIZON says that all replicas proved equal, so
- * that time is the horizon.
+ * Messages of a tombstone horizon round (`src/node/tombstones/horizon-round.ts`). FENCE asks a replica to
+ * reject late rows with timestamps up to a given time, and is answered by FENCED or FENCE_REFUSED. HORIZON
+ * announces that all replicas were found equal, which makes that time the horizon.
  */
 
 import type { ByteWriter } from '../base/bytes.ts';
@@ -9,14 +9,14 @@ import { writeFamilyHead } from './messages.ts';
 
 /** u16 partition, u48 time. */
 export const FENCE = 50;
-/** Nothing more. */
+/** No body. */
 export const FENCED = 51;
 /** u8 reason: an index into `FENCE_REFUSALS`. */
 export const FENCE_REFUSED = 52;
-/** u16 partition, u48 time. Never answered. */
+/** u16 partition, u48 time. No reply. */
 export const HORIZON = 53;
 
-/** Why a replica does not raise its fence. */
+/** The reasons for which a replica refuses to raise its fence. */
 export const FENCE_REFUSALS: readonly string[] = [
   'its clock says that the time lies too close to now',
   'it lost data and is not whole yet',

@@ -1,12 +1,11 @@
 /**
- * Messages between nodes: their meaning, and their bytes.
+ * The core messages between nodes, and their encoding.
  *
- * Encoders write a message straight into the frame being filled for a peer; `decodeMessages` reads a frame and calls
- * one method of a `MessageHandler` for each message, without building objects: this is the busiest code between
- * nodes.
+ * This is the hot path. Encoders write directly into the frame for a peer, and `decodeMessages` calls one
+ * `MessageHandler` method per message without building message objects.
  *
- * A request carries an `id` chosen by its sender; the answer brings it back. Times are relative
- * (milliseconds left), because clocks differ.
+ * A request carries an `id` chosen by its sender, which the reply echoes. Timeouts are relative (milliseconds
+ * left), because clocks differ.
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
@@ -43,17 +42,23 @@ const readAsLeader = 4;
 const readHeadEnough = 8;
 const timeoutMaxMs = 0xffff;
 
-/** A request sent on to a replica of its key. `body` is the form of its kind, read by the handler. */
+/**
+ * The header of a request forwarded to a replica of its key. The handler decodes the body according to
+ * `kind`.
+ */
 export interface ForwardHead {
   readonly id: number;
   readonly timeoutMs: number;
   readonly r: number;
   readonly w: number;
   readonly strict: boolean;
-  /** The rest of the policy: concurrent writes are kept; a request for one value of several fails. */
+  /**
+   * The rest of the policy: whether concurrent writes are kept, and whether a single-value read of siblings
+   * fails.
+   */
   readonly siblings: boolean;
   readonly siblingsError: boolean;
-  /** Of a value written without an expiry, milliseconds; 0 for ever. */
+  /** TTL for a value written without an expiry; 0 for none. */
   readonly ttlMs: number;
   readonly kind: number;
   readonly key: ByteString;
@@ -63,7 +68,7 @@ export const FORWARD_READ = 1;
 export const FORWARD_WRITE = 2;
 export const FORWARD_UPDATE = 3;
 
-/** A key met by a scan, with what is needed to merge the pages of several replicas. */
+/** A key returned by a scan, with the fields needed to merge the pages of several replicas. */
 export interface ScanRow {
   /** Cursor position: slot * 2^32 + hash of the key. */
   readonly position: number;
@@ -73,12 +78,15 @@ export interface ScanRow {
   readonly stamp: Uint8Array;
 }
 
-/** Receives the messages of a frame. `peer` is who sent the frame. */
+/** Receives the messages of a frame. `peer` is its sender. */
 export interface MessageHandler<Peer> {
   /**
-   * Asks for a row; the asker holds `stamp`. With `stampOnly`, any row is answered by its stamp. `strict`: for
-   * a linearizable request, which a replica that may have forgotten something must not answer. `asLeader`: the asker
-   * leads the slot, and knows what is in its redo records. `isHeadEnough`: of a row with that stamp the value need not be checked.
+   * Requests a row; the sender holds the version `stamp`.
+   *
+   * @param stampOnly reply with the timestamp even if the row is newer
+   * @param strict a linearizable request, which a replica that may have lost data must not answer
+   * @param asLeader the sender leads the slot and knows the contents of its consensus records
+   * @param isHeadEnough if the row has that timestamp, its value need not be verified
    */
   read(
     peer: Peer,
@@ -91,22 +99,25 @@ export interface MessageHandler<Peer> {
     asLeader: boolean,
     isHeadEnough: boolean,
   ): void;
-  /** "I hold exactly the stamp you sent." */
+  /** The replica holds exactly the requested timestamp. */
   readEqual(peer: Peer, id: number): void;
-  /** "I hold this older stamp" (all zero: nothing), or any stamp if stamps alone were asked for. */
+  /**
+   * The replica holds this older timestamp (all zero for no row), or any timestamp if only that was
+   * requested.
+   */
   readStamp(peer: Peer, id: number, stamp: Uint8Array): void;
   /**
-   * "I hold a newer row: here it is." `horizon` is the tombstone horizon of its partition there, milliseconds;
-   * 0 for none, and from a stand-in.
+   * The replica holds this newer row. `horizon` is its tombstone horizon for the partition, in milliseconds;
+   * 0 if it has none or is a fallback node.
    */
   readRow(peer: Peer, id: number, row: Uint8Array, horizon: number): void;
-  /** "The key is dead by a flush with this stamp, newer than yours." */
+  /** The key was deleted by a flush with this timestamp, which is newer than the requested one. */
   readFlushedUpTo(peer: Peer, id: number, stamp: Uint8Array): void;
-  /** Merge this row; answer `stored` when it is durable, unless `id` is 0. */
+  /** Requests merging a row. Answered by `stored` once durable, unless `id` is 0. */
   write(peer: Peer, id: number, rowKey: ByteString, row: Uint8Array): void;
   /**
-   * The same, of a row that a replica with this horizon held when it was read: what a read hands on. Under
-   * horizon 0 it is one that somebody kept for this node: the other replicas may lack it too.
+   * A read-repair write: like `write`, for a row that was read from a replica with this horizon. With horizon
+   * 0, another node kept the row for this one, and the other replicas may lack it too.
    */
   hand(peer: Peer, id: number, rowKey: ByteString, row: Uint8Array, horizon: number): void;
   stored(peer: Peer, id: number): void;
@@ -115,27 +126,29 @@ export interface MessageHandler<Peer> {
   ping(peer: Peer, sequence: number, wall: number, flushedUpTo: Uint8Array, gossip: ByteReader): void;
   pong(peer: Peer, sequence: number, wall: number, gossip: ByteReader): void;
   /**
-   * Every row with a stamp not above this one is dead, of one database or (undefined) of all; answered by `stored`, unless
-   * `id` is 0. All zero it asks for the highest stamp issued or seen, answered by `readStamp`.
+   * A flush mark: every row with a timestamp at or below it is deleted, in one database or (undefined) in
+   * all. Answered by `stored`, unless `id` is 0. An all-zero timestamp instead requests the highest one
+   * issued or seen, and is answered by `readStamp`.
    */
   flushedUpTo(peer: Peer, id: number, stamp: Uint8Array, database: number | undefined): void;
   forward(peer: Peer, head: ForwardHead, body: ByteReader): void;
   forwardReply(peer: Peer, id: number, status: number, body: ByteReader): void;
-  /** Keys at positions from `cursor` on, up to the start of slot `slotEnd`, about `count` of them. */
+  /** Requests about `count` keys, from position `cursor` up to the start of slot `slotEnd`. */
   scan(peer: Peer, id: number, timeoutMs: number, cursor: number, slotEnd: number, count: number): void;
   scanReply(peer: Peer, id: number, cursorNext: number, rows: readonly ScanRow[]): void;
-  /** How many live rows lie in these ranges of slots (pairs of start and end)? */
+  /** Requests the number of live rows in these slot ranges (pairs of start and end). */
   count(peer: Peer, id: number, timeoutMs: number, ranges: readonly number[]): void;
   countReply(peer: Peer, id: number, count: number): void;
   /**
-   * A message of a family (type 20 and above, ten types a family): the handler reads its body, all of it
-   * and no more.
-   * @throws CodedError `protocol` for a type that is not known.
+   * Receives a message of a family (types 20 and above, ten per family). The handler must consume exactly its
+   * body.
+   *
+   * @throws CodedError `protocol` for an unknown type
    */
   family(peer: Peer, type: number, id: number, reader: ByteReader): void;
 }
 
-/** Families of messages by the tens of their types; each has its own codec file and handler. */
+/** Message families, numbered by type / 10. Each has its own codec file and handler. */
 export const FAMILY_GOSSIP = 2;
 export const FAMILY_HINTS = 3;
 export const FAMILY_REPAIR = 4;
@@ -151,7 +164,7 @@ export const FAMILY_GUARDED = 13;
 export const FAMILY_PARTS = 14;
 export const FAMILY_CLOCKS = 15;
 
-/** Begins a message of a family: `type` is ten times the family and 0 to 9. The caller appends the body. */
+/** Begins a family message; `type` is ten times the family plus 0 to 9. The caller appends the body. */
 export function writeFamilyHead(writer: ByteWriter, type: number, id: number): void {
   head(writer, type, id);
 }
@@ -333,8 +346,9 @@ export function writeCountReply(writer: ByteWriter, id: number, count: number): 
 }
 
 /**
- * Reads all messages of a checked frame, in order.
- * @throws CodedError `protocol` at the first one that makes no sense.
+ * Decodes all messages of a checked frame, in order.
+ *
+ * @throws CodedError `protocol` at the first malformed one
  */
 export function decodeMessages<Peer>(frame: Uint8Array, peer: Peer, handler: MessageHandler<Peer>): void {
   const reader = new Reader(frame, FRAME_HEADER_BYTES);
@@ -490,7 +504,7 @@ function readScanRows(reader: ByteReader): ScanRow[] {
   return rows;
 }
 
-/** Codes by their number on the wire. Append only. */
+/** Error codes, indexed by their number on the wire. Append only. */
 const codes: readonly ErrorCode[] = [
   'quorum-unreachable',
   'deadline-exceeded',
@@ -515,7 +529,7 @@ function codeAt(index: number): ErrorCode {
 
 const outcomes: readonly Outcome[] = ['fail', 'unknown', 'none'];
 
-/** Writes an error so that `readError` gives an equal one. */
+/** Encodes an error for `readError`. The message is limited to 1,000 printable ASCII characters. */
 export function writeError(writer: ByteWriter, error: CodedError): void {
   writer.u8(codes.indexOf(error.code));
   writer.u8(outcomes.indexOf(error.outcome));

@@ -1,6 +1,7 @@
 /**
- * Messages about the parts of large collections (`src/rows/parts.ts`): LIST asks a replica which it holds, and is answered by LISTED or
- * REFUSED. KEPT says that the sender coordinates a collection and has it in mind.
+ * Messages about the part rows of large collections (`src/rows/parts.ts`). LIST asks a replica which parts it
+ * holds, and is answered by LISTED or REFUSED. KEPT announces that the sender coordinates a collection and
+ * has it cached.
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
@@ -8,12 +9,12 @@ import { writeFamilyHead } from './messages.ts';
 
 const stampBytes = 20;
 
-/** u8 1 for a linearizable request, the row key of the head with one series behind it. */
+/** u8 1 for a linearizable request, then the head row's key followed by one series. */
 export const LIST = 140;
-/** u32 count, then of each part its element, and the stamp of its row; all zero if that is not durable yet. */
+/** u32 count, then each part's element and row timestamp; all zero if the row is not durable yet. */
 export const LISTED = 141;
 
-/** The row key of the head. Nobody answers, and it has no id. */
+/** The head row's key. It has no id and no reply. */
 export const KEPT = 142;
 
 export function writeKept(writer: ByteWriter, head: ByteString): void {

@@ -1,22 +1,19 @@
 /**
- * Messages about policies that are set at run time (`src/node/policies/policy-handler.ts`), and the form in which a
- * node keeps them.
+ * Messages about run-time policies (`src/node/policies/policy-handler.ts`). Nodes store rules in the same
+ * encoding.
  *
- * A change is sent to all members (CHANGE). Now and then members compare digests of all their rules (DIGEST); where
- * these differ, they exchange the rules (RULES).
+ * A change is sent to all members (CHANGE). Members periodically compare digests of their rules (DIGEST), and
+ * exchange the rules if they differ (RULES).
  *
- * ```
- * CHANGE     rules                               answered by STORED when durable, or REFUSED
- * STORED
- * REFUSED    text: the code of the error
- * DIGEST     u32 u32                             answered by RULES with `wanted` if ours is another
- * RULES      u8 flags (1 the last page, 2 wanted: show me yours), u32 u32 digest of the sender's, rules
- *
- * rules      u16 count, then each: text prefix, u48 time, u16 logical, text node,
- *            u8 flags (1 set, else unset; 2 strict; 4 conflicts said; 8 siblings; 16 reads said;
- *            32 reads fail; 64 expiry said; 128 no policy but a note), and if set: u8 R, u8 W, u48 expiry in
- *            milliseconds; of a note: blob
- * ```
+ *   CHANGE    rules; answered by STORED once durable, or by REFUSED
+ *   STORED    no body
+ *   REFUSED   text error code
+ *   DIGEST    u32 u32; answered by RULES with `wanted` if the receiver's differs
+ *   RULES     u8 flags (1 last page, 2 wanted), u32 u32 sender's digest, rules
+ *   rules     u16 count, then each: text prefix, u48 time, u16 logical, text node, u8 flags,
+ *             then for a policy: u8 R, u8 W, u48 TTL in milliseconds; for metadata: blob
+ *   flags     1 set (else unset), 2 strict, 4 has `conflicts`, 8 siblings, 16 has `siblingsRead`,
+ *             32 reads of siblings fail, 64 has a TTL, 128 cluster metadata instead of a policy
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
@@ -29,7 +26,7 @@ export const POLICY_REFUSED: number = FAMILY_POLICY * 10 + 2;
 export const POLICY_DIGEST: number = FAMILY_POLICY * 10 + 3;
 export const POLICY_RULES: number = FAMILY_POLICY * 10 + 4;
 
-/** A policy as it travels: what `Policy` of `src/coordinator/policy.ts` says. */
+/** The wire form of `Policy` (`src/coordinator/policy.ts`). */
 export interface WiredPolicy {
   readonly r: number;
   readonly w: number;
@@ -39,28 +36,28 @@ export interface WiredPolicy {
   readonly ttlMs?: number;
 }
 
-/** A rule as it travels. Without a policy it says that there is none any more. */
+/** The wire form of a rule. A rule without a policy unsets its prefix. */
 export interface WiredRule {
   readonly prefix: ByteString;
   readonly policy: WiredPolicy | undefined;
-  /** Of a line that is a note for all nodes, and no policy: what it says. */
+  /** The value, if the rule is a cluster metadata entry instead of a policy. */
   readonly note?: Uint8Array;
-  /** When it was said: a hybrid clock's reading, and who said it. */
+  /** The rule's version: a hybrid logical clock reading, and the node that made the change. */
   readonly time: number;
   readonly logical: number;
   readonly node: ByteString;
 }
 
-/** A digest of all rules a node has. */
+/** A digest of all of a node's rules. */
 export interface PolicyDigest {
   readonly high: number;
   readonly low: number;
 }
 
-/** The prefix of a rule is at most so long, bytes. */
+/** Maximum length of a rule's prefix, in bytes. */
 export const POLICY_PREFIX_MAX = 256;
 
-/** Rules in one message. */
+/** Maximum rules per RULES message. */
 export const POLICY_PAGE_RULES = 64;
 
 const flagSet = 1;
@@ -89,7 +86,7 @@ function flagsOf(policy: WiredPolicy | undefined): number {
   );
 }
 
-/** Writes rules, as they travel and as they are kept. */
+/** Encodes rules, for messages and for storage. */
 export function writeRules(writer: ByteWriter, rules: readonly WiredRule[]): void {
   writer.u16(rules.length);
   for (const { prefix, policy, note, time, logical, node } of rules) {
@@ -174,10 +171,10 @@ export function readPolicyDigest(reader: ByteReader): PolicyDigest {
   return { high: reader.u32(), low: reader.u32() };
 }
 
-/** A page of all rules a node has. */
+/** One page of a node's rules. */
 export interface RulesPage {
   readonly isLast: boolean;
-  /** The sender asks for those of the receiver. */
+  /** True if the sender requests the receiver's rules in return. */
   readonly wanted: boolean;
   readonly digest: PolicyDigest;
   readonly rules: readonly WiredRule[];

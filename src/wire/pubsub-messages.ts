@@ -1,17 +1,15 @@
 /**
- * Messages of publish and subscribe (`src/node/pubsub/pubsub-handler.ts`).
+ * Publish/subscribe messages (`src/node/pubsub/pubsub-handler.ts`).
  *
- * Each node tells the others which names its clients subscribed to, so that what is published is sent only where somebody
- * wants it. They confirm the changes by their number.
+ * Each node announces the names that its clients subscribe to, so that messages are sent only to nodes with
+ * receivers. Peers acknowledge each change by its number.
  *
- * ```
- * INTEREST   the id numbers the changes of the sender, from 1 on; u8 flags (1: this is all, forget what I said before),
- *            then each change: u8 kind (+128: nobody wants it any more), text name           answered by KNOWN
- * KNOWN      the same id
- * PUBLISH    u8 kind, text channel, blob payload            answered by RECEIVED, but not what nodes tell each other
- * COUNT      u8 kind, text name                                                             answered by RECEIVED
- * RECEIVED   u32 number of subscribers
- * ```
+ *   INTEREST   id: the change's number, from 1. u8 flags (1: a full set that replaces the previous one),
+ *              then each change: u8 kind (+128 if removed), text name. Answered by KNOWN
+ *   KNOWN      the same id
+ *   PUBLISH    u8 kind, text channel, blob payload. Answered by RECEIVED, except for node topics
+ *   COUNT      u8 kind, text name. Answered by RECEIVED
+ *   RECEIVED   u32 number of subscribers
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
@@ -24,20 +22,20 @@ export const PUBSUB_PUBLISH: number = FAMILY_PUBSUB * 10 + 2;
 export const PUBSUB_COUNT: number = FAMILY_PUBSUB * 10 + 3;
 export const PUBSUB_RECEIVED: number = FAMILY_PUBSUB * 10 + 4;
 
-/** What a name is: a channel, a pattern of channels, or a shard channel, which no pattern finds. */
+/** The kind of a name: a channel, a pattern, or a shard channel, which patterns do not match. */
 export type TopicKind = 0 | 1 | 2;
 export const TOPIC_CHANNEL = 0;
 export const TOPIC_PATTERN = 1;
 export const TOPIC_SHARD = 2;
 
-/** The same, or something that nodes tell each other for their clients (`src/node/tracking/`). */
+/** A `TopicKind`, or a node topic: an internal notification between nodes (`src/node/tracking/`). */
 export type InterestKind = TopicKind | 3;
 export const TOPIC_NODES = 3;
 
 const flagWhole = 1;
 const unwanted = 128;
 
-/** A name, and whether clients of the sender want it. */
+/** A name, and whether the sender's clients subscribe to it. */
 export interface TopicChange {
   readonly kind: InterestKind;
   readonly name: ByteString;
@@ -60,7 +58,7 @@ export function writeInterest(
   writer.blobEnd(at);
 }
 
-/** Reads what `writeInterest` wrote; each change goes to `take`. */
+/** Reads an INTEREST body, and passes each change to `onChange`. */
 export function readInterest(
   reader: ByteReader,
   begin: (isWhole: boolean) => void,
@@ -103,12 +101,12 @@ export function writeCountSubscribers(
   writer.text(name);
 }
 
-/** The kind at the head of COUNT. @throws CodedError `protocol` */
+/** Reads the kind at the start of a COUNT. @throws CodedError `protocol` */
 export function readTopicKind(reader: ByteReader): TopicKind {
   return kindOf(reader.u8());
 }
 
-/** The kind at the head of PUBLISH. @throws CodedError `protocol` */
+/** Reads the kind at the start of a PUBLISH. @throws CodedError `protocol` */
 export function readInterestKind(reader: ByteReader): InterestKind {
   return interestOf(reader.u8());
 }

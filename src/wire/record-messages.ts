@@ -1,11 +1,19 @@
 /**
- * Messages of strict slots (`src/node/strict/`): ballots, and the redo records that are decided by them.
+ * The Multi-Paxos messages for linearizable keys (`src/node/consensus/`, docs/internals/consensus.md).
  *
- * PREPARE is answered by PROMISE, CONFIRM by READ_EQUAL, RECORD and DECIDED by STORED or REFUSED; each of the four may be answered by
- * OUTBID, with the ballot that the slot is promised to. RECORD and CONFIRM are answered by READ_FLUSHED_UP_TO where a later flush of the
- * slot is known, of which the same frame tells; RECORD by READ_STAMP, with the stamp of a guard that is not met.
- * Where an owner knows what became of the record that a PREPARE asks about, it says so in an OUTBID, and promises nothing. FETCH is
- * answered by a FETCHED for each slot and one FETCHED_ALL.
+ * | Request | Reply                                      |
+ * |---------|--------------------------------------------|
+ * | PREPARE | PROMISE                                    |
+ * | ACCEPT  | STORED or REFUSED                          |
+ * | COMMIT  | STORED or REFUSED                          |
+ * | CONFIRM | READ_EQUAL                                 |
+ * | FETCH   | one FETCHED per slot, and then FETCHED_ALL |
+ *
+ * The first four may instead get a NACK with the promised ballot. An acceptor that knows the outcome of the
+ * record that a PREPARE asks about reports it in a NACK, and promises nothing.
+ *
+ * ACCEPT and CONFIRM get READ_FLUSHED_UP_TO if the acceptor knows a later flush of the slot, whose mark it
+ * sends in the same frame. An ACCEPT whose precondition fails gets READ_STAMP with the conflicting timestamp.
  */
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
@@ -13,27 +21,31 @@ import { type Ballot, writeBallot } from '../paxos/ballot.ts';
 import { writeFamilyHead } from './messages.ts';
 
 /**
- * u16 slot, ballot, the id of a record of this slot if its leader does not know what became of it. The slot stands for all that are
- * promised with it (`RedoRecords.groupOf`).
+ * u16 slot, ballot, and optionally the id of a record of this slot that is in doubt. The ballot covers the
+ * slot's whole group (`RedoRecords.groupOf`).
  */
 export const PREPARE = 100;
-/** The highest stamp that was issued or seen here, u16 count, and the records that are here of these slots: u16 slot, record. */
+/**
+ * The highest timestamp that the acceptor has issued or seen, u16 count, then its records for the group: u16
+ * slot, record.
+ */
 export const PROMISE = 101;
-/** u16 slot, ballot, u8 what became of the record that a PREPARE asked about: 0 if that is not known, 1 decided, 2 void. */
+/** u16 slot, ballot, u8 outcome of the record in doubt: 0 unknown, 1 committed, 2 not committed. */
 export const OUTBID = 102;
 /**
- * u16 slot, u8 count and guards (key, stamp), u32 number of the record of this ballot that was decided last or 0, record.
+ * u16 slot, u8 count and preconditions (key, timestamp), u32 number of the ballot's last committed record or
+ * 0, record.
  */
 export const RECORD = 103;
-/** u16 slot, ballot, u8 count and the flushes of the slot that the leader knows (u8 database, stamp). */
+/** u16 slot, ballot, u8 count and the slot's flush marks known to the leader (u8 database, timestamp). */
 export const CONFIRM = 104;
-/** Before the STORED for the stamp of a flush: a record was voted for here that it does not kill. */
+/** Precedes the STORED for a flush mark if the sender has voted for a record above that mark. */
 export const OVERTAKEN = 105;
-/** u16 slot, u8 1 if it lies among the rows of a majority, record id. */
+/** u16 slot, u8 clear flag (1 if a write quorum has applied the rows), record id. */
 export const DECIDED = 106;
 /** u16 partition. */
 export const FETCH = 107;
-/** u16 slot, ballot, record if there is one. */
+/** u16 slot, ballot, optional record. */
 export const FETCHED = 108;
 export const FETCHED_ALL = 109;
 
@@ -49,7 +61,7 @@ export function writeSlotBallot(
   writeBallot(writer, ballot);
 }
 
-/** Something that may be left out: a byte tells whether it is there. */
+/** Writes an optional value, preceded by a presence byte. */
 export function writeMaybe<T>(
   writer: ByteWriter,
   value: T | undefined,

@@ -1,12 +1,12 @@
 /**
- * Messages of anti-entropy (family 4): questions of the side that compares, and their answers.
+ * Anti-entropy messages (family 4): the initiator's requests and their replies.
  *
- * Two replicas first compare the roots of their hash trees (ROOTS), then the children of those that differ, level by
- * level (NODES), then the keys and stamps in the buckets that differ (ENTRIES). Only then rows are sent: PUSH and
- * FETCH.
+ * Two replicas compare the roots of their Merkle trees (ROOTS), then the children of differing nodes level by
+ * level (NODES), then the keys and timestamps in differing buckets (ENTRIES). Only then are rows transferred
+ * (PUSH, FETCH).
  *
- * The answering side keeps nothing between two messages. Every question names how short its hashes are
- * (`wide`), their salt, and how old the leaves may be that answer it.
+ * The responder keeps no state between messages. Every request specifies the hash width (`wide`), the salt,
+ * and the maximum age of cached leaves.
  */
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
@@ -22,17 +22,20 @@ export const REPAIR_ROWS = 47;
 export const REPAIR_PUSH = 48;
 export const REPAIR_PUSHED = 49;
 
-/** What every question says first. */
+/** The header of every request. */
 export interface RepairHead {
-  /** Full hashes: for what decides about horizons, where a collision must not be. */
+  /**
+   * Use full hashes. Required when the result advances a tombstone horizon, where a collision is
+   * unacceptable.
+   */
   readonly wide: boolean;
-  /** Somebody waits: a larger share of time may be spent. */
+  /** Something is waiting for the result, so the responder may spend more of its time. */
   readonly urgent: boolean;
-  /** All rows are to be read again, whatever the leaves say. */
+  /** Reread all rows instead of using cached leaves. */
   readonly rescan: boolean;
-  /** Another one each round, so that a collision of short hashes does not last. */
+  /** Differs in each session, so that a collision of short hashes does not persist. */
   readonly salt: number;
-  /** Leaves computed so long ago are good enough, milliseconds. */
+  /** Maximum age of a cached leaf. */
   readonly ageMs: number;
 }
 
@@ -41,10 +44,7 @@ const flagUrgent = 2;
 const flagRescan = 4;
 const ageMax = 0xffff_ffff;
 
-/**
- * Begins the body of a question. Bodies are blobs, so that one that nobody waits for any more can be passed
- * over.
- */
+/** Begins a request's body. Bodies are blobs, so that an obsolete one can be skipped. */
 export function writeRepairHead(writer: ByteWriter, head: RepairHead): void {
   writer.u8((head.wide ? flagWide : 0) | (head.urgent ? flagUrgent : 0) | (head.rescan ? flagRescan : 0));
   writer.u16(head.salt);
@@ -63,16 +63,16 @@ export function readRepairHead(reader: ByteReader): RepairHead {
   };
 }
 
-/** How the body of an answer begins; what follows depends on its type, and is nothing after another status. */
+/** The status at the start of a reply. Only REPAIR_OK is followed by a body, which depends on the type. */
 export const REPAIR_OK = 0;
-/** Too much is under way; ask again later. */
+/** Too many requests are in progress; retry later. */
 export const REPAIR_BUSY = 1;
-/** Storage does not answer. */
+/** The storage read or write failed. */
 export const REPAIR_FAILED = 2;
-/** Frames of the asker were lost, and perhaps questions in them: no answer to one, it goes under id 0. */
+/** Frames from the initiator were lost, possibly with requests. Sent unsolicited, with id 0. */
 export const REPAIR_MISSED = 3;
 
-/** A hash of `bytes` bytes: the low ones of a 32-bit integer. */
+/** Writes the low `bytes` bytes of a 32-bit hash. */
 export function writeShort(writer: ByteWriter, hash: number, bytes: number): void {
   for (let shift = (bytes - 1) * 8; shift >= 0; shift -= 8) writer.u8((hash >>> shift) & 0xff);
 }
@@ -83,7 +83,7 @@ export function readShort(reader: ByteReader, bytes: number): number {
   return hash;
 }
 
-/** Writes a number above `before`, of an ascending list, in one byte if it can; begin with `before` -1. */
+/** Writes the next value of an ascending list, as a one-byte delta if possible. Start with `before` = -1. */
 export function writeAscending(writer: ByteWriter, value: number, before: number): void {
   const step = value - before;
   if (step < 0xff) writer.u8(step);
@@ -98,7 +98,7 @@ export function readAscending(reader: ByteReader, before: number): number {
   return step < 0xff ? before + step : reader.u16();
 }
 
-/** Writes one bit a flag, eight in a byte. */
+/** Writes flags as a bitmap, eight per byte. */
 export function writeBits(writer: ByteWriter, bits: readonly boolean[]): void {
   for (let at = 0; at < bits.length; at += 8) {
     let byte = 0;

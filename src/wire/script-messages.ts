@@ -1,11 +1,9 @@
 /**
- * Messages about scripts that clients name by their SHA-1 (`src/node/scripts/script-handler.ts`).
+ * Messages of the script cache (`src/node/scripts/script-handler.ts`).
  *
- * ```
- * ASK     text sha                                 answered by SOURCE
- * SOURCE  text sha, blob source: empty for none; with id 0 a client loaded it, and nobody had asked
- * FORGET  all scripts
- * ```
+ *   ASK     text sha; answered by SOURCE
+ *   SOURCE  text sha, blob source (empty if unknown); id 0 announces a script that a client loaded
+ *   FORGET  no body; clears the cache
  */
 
 import type { ByteWriter } from '../base/bytes.ts';

@@ -1,22 +1,18 @@
 /**
- * Messages about the topology (`src/node/topology/topology-handler.ts`): the votes by which the next epoch is chosen,
- * and the epochs themselves on their way to those who do not know them.
+ * Topology messages (`src/node/topology/topology-handler.ts`): the Paxos round that chooses the next epoch,
+ * and the distribution of chosen epochs.
  *
- * A proposer asks every member for a promise, then for its vote (Paxos); an epoch that was chosen is sent to all.
+ *   PREPARE    u32 epoch to be chosen, ballot; answered by PROMISE or REFUSED
+ *   PROMISE    u32 epoch, ballot, u8 1 if a previous vote follows: ballot, value
+ *   ACCEPT     u32 epoch, ballot, value; answered by ACCEPTED or REFUSED
+ *   ACCEPTED   u32 epoch, ballot
+ *   REFUSED    u32 epoch, ballot, promised ballot
+ *   TOPOLOGY   value: a chosen epoch; acknowledged by the epoch in later frames
+ *   ASK        u32 sender's epoch; answered by TOPOLOGY if there is a later one
+ *   ballot     see `src/paxos/ballot.ts`
+ *   value      u32 length, a topology as encoded by `src/topology/codec.ts`
  *
- * ```
- * PREPARE    u32 epoch to be chosen, ballot                  answered by PROMISE or REFUSED
- * PROMISE    u32 epoch, ballot, u8 1 if voted before: ballot, value
- * ACCEPT     u32 epoch, ballot, value                        answered by ACCEPTED or REFUSED
- * ACCEPTED   u32 epoch, ballot
- * REFUSED    u32 epoch, ballot, ballot promised
- * TOPOLOGY   value: an epoch that was chosen                 the epoch in later frames says that it is known
- * ASK        u32 epoch: I know this one                      answered by TOPOLOGY if there is a later one
- *
- * ballot     see `src/paxos/ballot.ts`       value     u32 length, a topology as `src/topology/codec.ts` writes it
- * ```
- *
- * Whoever is asked for a vote on another epoch than the one after its own answers with TOPOLOGY or ASK.
+ * A node that is asked to vote on any epoch other than its next one replies with TOPOLOGY or ASK.
  */
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
@@ -44,7 +40,7 @@ export interface WiredPrepare {
   readonly ballot: Ballot;
 }
 
-/** Of a PREPARE, and of an ACCEPTED. @throws CodedError `protocol` */
+/** Reads the body of a PREPARE or an ACCEPTED. @throws CodedError `protocol` */
 export function readPrepare(reader: ByteReader): WiredPrepare {
   const epoch = reader.u32();
   return { epoch, ballot: readBallot(reader) };
@@ -61,14 +57,14 @@ export interface WiredAccept extends WiredPrepare {
   readonly value: Uint8Array;
 }
 
-/** The value is a copy. @throws CodedError `protocol` */
+/** Reads the body of an ACCEPT, copying the value. @throws CodedError `protocol` */
 export function readAccept(reader: ByteReader): WiredAccept {
   const epoch = reader.u32();
   const ballot = readBallot(reader);
   return { epoch, ballot, value: readValue(reader) };
 }
 
-/** What an acceptor answers: PROMISE, ACCEPTED or REFUSED. */
+/** Writes an acceptor's reply: PROMISE, ACCEPTED or REFUSED. */
 export function writeAnswer(writer: ByteWriter, epoch: number, answer: AcceptorAnswer): void {
   const { kind, ballot } = answer;
   const type = { promised: TOPOLOGY_PROMISE, accepted: TOPOLOGY_ACCEPTED, refused: TOPOLOGY_REFUSED }[kind];
@@ -88,7 +84,7 @@ export interface WiredAnswer {
   readonly answer: AcceptorAnswer;
 }
 
-/** @param type of PROMISE, ACCEPTED or REFUSED. @throws CodedError `protocol` */
+/** Reads the body of a PROMISE, ACCEPTED or REFUSED, according to `type`. @throws CodedError `protocol` */
 export function readAnswer(type: number, reader: ByteReader): WiredAnswer {
   const { epoch, ballot } = readPrepare(reader);
   if (type === TOPOLOGY_ACCEPTED) return { epoch, answer: { kind: 'accepted', ballot } };
@@ -119,7 +115,7 @@ export function writeTopology(writer: ByteWriter, value: Uint8Array): void {
   writer.blob(value);
 }
 
-/** A copy. @throws CodedError `protocol` */
+/** Returns a copy of the encoded topology. @throws CodedError `protocol` */
 export function readTopology(reader: ByteReader): Uint8Array {
   return readValue(reader);
 }
@@ -129,7 +125,7 @@ export function writeAsk(writer: ByteWriter, epoch: number): void {
   writer.u32(epoch);
 }
 
-/** Of an ASK. */
+/** Reads the epoch of an ASK. */
 export function readAsk(reader: ByteReader): number {
   return reader.u32();
 }

@@ -1,10 +1,8 @@
 /**
- * Messages that tell a node which values its clients should keep no longer (`src/node/tracking/tracking-handler.ts`).
+ * Invalidation messages for client-side caching (`src/node/tracking/tracking-handler.ts`).
  *
- * ```
- * CHANGED  text key, as it is stored: the sender holds another row of it than before
- * ANY      any key may have changed unheard
- * ```
+ *   CHANGED  text stored key: the sender's row for it has changed
+ *   ANY      no body: any key may have changed without notification
  */
 
 import type { ByteString, ByteWriter } from '../base/bytes.ts';

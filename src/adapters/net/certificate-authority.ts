@@ -1,6 +1,7 @@
 /**
- * Makes certificates for nodes, and the authority that signs them. Node.js checks certificates and cannot make them: the
- * structure comes from `@peculiar/asn1-x509`, the signature from Node.js. Loaded only where one is made.
+ * Creates a certificate authority (CA) and signs node certificates. Node.js verifies certificates but cannot
+ * create them, so `@peculiar/asn1-x509` builds the structure and Node.js signs it. This module is loaded on
+ * demand.
  */
 
 import {
@@ -53,29 +54,29 @@ export interface Signed {
 }
 
 const dayMs = 24 * 3_600_000;
-/** Whoever replaces an authority has to visit every node. */
+/** Long, because replacing the CA requires a change on every node. */
 const authorityDays = 20 * 365;
-/** A node may be switched off for months, and is still known when it is back. */
+/** Long enough for a node that was off for months to be accepted again. */
 const nodeDays = 365;
-/** Clocks of nodes differ, milliseconds. */
+/** Allowance for clock skew between nodes. */
 const backdatedMs = 3_600_000;
 
 const commonName = '2.5.4.3';
 
-/** How the key of an authority signs: object identifier, and the hash by the name that Node.js has for it. */
+/** Signature algorithm by type of CA key: its object identifier, and the hash as Node.js names it. */
 const signatures: Readonly<Record<string, readonly [oid: string, hash: string | null]>> = {
   ec: ['1.2.840.10045.4.3.2', 'sha256'],
   rsa: ['1.2.840.113549.1.1.11', 'sha256'],
   ed25519: ['1.3.101.112', null],
 };
 
-/** A key of a kind that all TLS libraries know, in PEM. */
+/** Generates a P-256 private key, which all TLS libraries support, in PEM. */
 export function makeKey(): string {
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   return privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
 }
 
-/** An authority for the nodes of one cluster. */
+/** Creates a self-signed CA for one cluster. */
 export function makeAuthority(clusterName: string): Signed {
   const key = makeKey();
   const name = nameOf(`Dure cluster ${clusterName}`);
@@ -100,11 +101,12 @@ export function makeAuthority(clusterName: string): Signed {
 }
 
 /**
- * A certificate that says who a node is, for both ends of a connection.
- * @param authority the first certificate counts, if there are several
- * @param publicKey of the node, in PEM
- * @param days until it expires; one day or more ago if negative. It never outlasts the authority.
- * @throws Error for an authority or a key that cannot be used
+ * Signs a certificate that identifies a node, valid for both server and client authentication.
+ *
+ * @param authority the CA; if its PEM holds several certificates, the first one signs
+ * @param publicKey the node's public key, in PEM
+ * @param days lifetime, capped at the CA's; a negative value gives an expired certificate
+ * @throws Error if the CA or the key is unusable
  */
 export function signNode(
   authority: Signed,
@@ -145,7 +147,7 @@ interface Wish {
   readonly issuer: Name;
   readonly subject: Name;
   readonly publicKey: KeyObject;
-  /** Wall milliseconds. */
+  /** Expiry, in wall-clock milliseconds. */
   readonly until: number;
   readonly extensions: Extension[];
 }
@@ -159,7 +161,7 @@ function certificateOf({ issuer, subject, publicKey, until, extensions }: Wish, 
     ...(signer.asymmetricKeyType === 'rsa' ? { parameters: null } : {}),
   });
   const serial = randomBytes(16);
-  // A positive number, of which no octet is left out.
+  // The serial number must be positive and have no leading zero octet.
   serial[0] = (serial[0]! & 0x3f) | 0x40;
   const now = Date.now();
   const tbsCertificate = new TBSCertificate({
@@ -193,7 +195,7 @@ function extension(extnID: string, value: unknown, critical: boolean): Extension
   return new Extension({ extnID, critical, extnValue: new OctetString(AsnConvert.serialize(value)) });
 }
 
-/** The bytes alone, without the memory around them. */
+/** Copies the bytes into an ArrayBuffer of exactly their size. */
 function exact(bytes: Uint8Array): ArrayBuffer {
   return new Uint8Array(bytes).buffer;
 }

@@ -2,16 +2,16 @@
 
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 
-/** The validity period of one certificate. Times are wall milliseconds. */
+/** The validity period of one certificate. Times are wall-clock milliseconds. */
 export interface Validity {
-  /** The node's own certificate, one that is sent along with it, or one in a file of trusted authorities. */
+  /** The node's own certificate, an intermediate sent with it, or a trusted CA. */
   readonly role: 'leaf' | 'intermediate' | 'authority';
   readonly subject: string;
   readonly file: string;
   readonly expiresAt: number;
-  /** From this time on, operators are warned. */
+  /** When expiry warnings begin. */
   readonly warnsAt: number;
-  /** False for an authority that is one of several in its file and did not issue the node's certificate. */
+  /** False for a CA that is one of several in its file and did not issue the node's certificate. */
   readonly isEssential: boolean;
 }
 
@@ -22,7 +22,10 @@ export interface Bundle {
 }
 
 const warningMsMax = 21 * 24 * 3_600_000;
-/** Renewal is late once this share of the lifetime is left. Renewing a 90-day certificate 15 days early leaves a sixth. */
+/**
+ * Renewal is overdue once this fraction of the lifetime is left. Renewing a 90-day certificate 15 days early
+ * leaves a sixth.
+ */
 const warningShare = 1 / 8;
 
 const pemBlock = /-----BEGIN ((?:TRUSTED |X509 )?CERTIFICATE)-----[^-]*-----END \1-----/g;
@@ -60,13 +63,13 @@ export function expiryOf(certificate: X509Certificate): number {
   return Date.parse(certificate.validTo);
 }
 
-/** Such as `CN=shop`, on one line. */
+/** Returns the subject on one line, such as `CN=shop`. */
 export function subjectOf(certificate: X509Certificate): string {
   // Undefined for an empty subject, whatever the type says.
   return (certificate.subject ?? '').replaceAll('\n', ', ');
 }
 
-/** `first` and its issuers, as far as they are among the candidates. */
+/** Returns `first` and its chain of issuers, as far as they are among `candidates`. */
 export function pathOf(first: X509Certificate, candidates: readonly X509Certificate[]): X509Certificate[] {
   const path = [first];
   for (let last = first; !last.checkIssued(last); ) {
@@ -82,7 +85,7 @@ export function pathOf(first: X509Certificate, candidates: readonly X509Certific
 /** @param own the node's certificate first, then the intermediates */
 export function validitiesOf(own: Bundle, authorities: readonly Bundle[]): Validity[] {
   const all = [own, ...authorities].flatMap(({ certificates }) => certificates);
-  // Of the certificates for one name and key, the one that lasts longest is used.
+  // Among certificates with the same subject and key, the one that expires last is used.
   const current = (certificate: X509Certificate): X509Certificate =>
     all
       .filter((each) => each.subject === certificate.subject && each.publicKey.equals(certificate.publicKey))
@@ -96,7 +99,8 @@ export function validitiesOf(own: Bundle, authorities: readonly Bundle[]): Valid
         const role = certificate === leaf ? 'leaf' : bundle === own ? 'intermediate' : 'authority';
         const expiresAt = expiryOf(certificate);
         const lifetimeMs = expiresAt - Date.parse(certificate.validFrom);
-        // A trusted authority is replaced by hand on every node, however short its lifetime is.
+        // A trusted CA is replaced manually on every node, so it gets the full warning period however short
+        // its lifetime.
         const warningMs =
           role === 'authority' ? warningMsMax : Math.min(warningMsMax, lifetimeMs * warningShare);
         const isEssential = bundle === own || bundle.certificates.length === 1 || path.includes(certificate);
@@ -111,7 +115,7 @@ export function issuerWords({ role, subject, file }: Validity): string {
   return `the ${role === 'authority' ? 'authority' : 'intermediate certificate'} "${subject}" in ${file}`;
 }
 
-/** Says which issuer has expired, if one has that the node depends on. */
+/** Describes an expired issuer that the node depends on, or returns undefined. */
 export function expiredIssuer(validities: readonly Validity[]): string | undefined {
   const now = Date.now();
   const found = validities.find(
@@ -124,8 +128,9 @@ export function expiredIssuer(validities: readonly Validity[]): string | undefin
 const trustedForTls = Buffer.from('3016301406082b0601050507030106082b06010505070302', 'hex');
 
 /**
- * The `ca` option for a file of authorities, in which an intermediate is a trust anchor too, without its root. `tls.Server`
- * ignores `allowPartialTrustChain`, so intermediates are marked as trusted, as `openssl x509 -addtrust` does.
+ * Returns the `ca` option for a CA file, such that an intermediate is a trust anchor without its root.
+ * `tls.Server` ignores `allowPartialTrustChain`, so intermediates are marked as trusted, as
+ * `openssl x509 -addtrust` does.
  */
 export function trustAnchors(pem: Buffer): Buffer {
   const text = pem.toString().replace(pemBlock, (block, label) => {

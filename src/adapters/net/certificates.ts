@@ -1,6 +1,6 @@
 /**
- * The certificate that clients, or other nodes, are shown, from its files. They are looked at again and again, so that a new certificate needs
- * no restart. Files that make no sense change nothing: the certificate of before stays in force, and operators are told.
+ * Loads the certificate that a node presents to clients or peers. The files are polled, so a new certificate
+ * needs no restart. If they become invalid, the previous certificate stays in use and an alarm is logged.
  */
 
 import { readFile } from 'node:fs/promises';
@@ -16,25 +16,25 @@ import {
   validitiesOf,
 } from './certificate-chain.ts';
 
-/** Where the files are: PEM, as `openssl` and Let's Encrypt write them. */
+/** Paths of PEM files, as `openssl` and Let's Encrypt write them. */
 export interface CertificateFiles {
-  /** The certificate, and those between it and its authority. */
+  /** The certificate, followed by any intermediates. */
   readonly certificateFile: string;
   readonly keyFile: string;
-  /** Holds the authority that issued the certificate. Only its expiry is watched here. */
+  /** The CA that issued the certificate. Only its expiry is monitored here. */
   readonly authorityFile?: string | undefined;
-  /** Whoever connects has to show a certificate that one of these authorities signed. */
+  /** If set, clients must present a certificate signed by one of these CAs. */
   readonly clientAuthorityFile?: string | undefined;
 }
 
-/** What the files hold. */
+/** The contents of the files. */
 export interface Certificate {
   readonly cert: Buffer;
   readonly key: Buffer;
   readonly ca?: Buffer;
-  /** The earliest expiry among `validities`, wall milliseconds. */
+  /** The earliest expiry among `validities`, in wall-clock milliseconds. */
   readonly expiresAt: number;
-  /** Of every certificate in the files. */
+  /** One entry per certificate in the files. */
   readonly validities: readonly Validity[];
 }
 
@@ -56,7 +56,7 @@ export class Certificates {
     this.#log = log;
   }
 
-  /** @throws Error, in words, for files that cannot be used */
+  /** @throws Error with a message for the operator if the files are unusable */
   static async open(files: CertificateFiles, log: Log, everyMs: number = lookEveryMs): Promise<Certificates> {
     const certificates = new Certificates(files, await read(files), log);
     certificates.#logExpiries();
@@ -64,12 +64,12 @@ export class Certificates {
     return certificates;
   }
 
-  /** The certificate in force. */
+  /** The certificate in use. */
   get now(): Certificate {
     return this.#now;
   }
 
-  /** Why the files as they are now are not used; empty if they are. */
+  /** Why the current files were rejected; empty if they are in use. */
   get problem(): string {
     return this.#problem;
   }
@@ -152,8 +152,8 @@ async function read(files: CertificateFiles): Promise<Certificate> {
     const words = `the certificate in ${certificateFile} expired on ${leaf.validTo}`;
     throw new Error(issuer === undefined ? words : `${issuer}, and ${words}`);
   }
-  // createSecureContext accepts a key of another type than the certificate's, and then fails every handshake. While both
-  // files are replaced, one may be there before the other.
+  // createSecureContext accepts a key of a different type than the certificate's, and then fails every
+  // handshake. A mismatch is normal while the two files are being replaced.
   if (!leaf.checkPrivateKey(privateKeyIn(key, keyFile))) {
     throw new Error(`the key in ${keyFile} does not match the certificate in ${certificateFile}`);
   }

@@ -1,12 +1,12 @@
 /**
- * An accepted connection: the half of a TCP transport that receives from one peer.
+ * An inbound connection: the half of the TCP transport that receives from one peer.
  *
- * Whoever connects must say a proper hello in time, else the connection is closed and the reason logged at both ends;
- * after the welcome, frames are handed on whole. Nothing but the welcome or the refusal is ever sent on this
- * connection.
+ * The peer must send a valid hello in time; otherwise the connection is closed and both ends log the reason.
+ * After the welcome, complete frames are passed to the host. Only the welcome or the refusal is ever sent on
+ * this connection.
  *
- * Sockets read into memory that is used again. Who gets a frame may keep it, so what was read is copied once, into slabs:
- * memory of its own for each read costs more than that, to make and to collect.
+ * Sockets read into a reused buffer, but the receiver of a frame may retain it, so each chunk is copied once
+ * into a slab. That is cheaper than allocating and collecting a buffer per read.
  */
 
 import type { Socket } from 'node:net';
@@ -19,7 +19,7 @@ import { FrameSplitter } from '../../wire/frame-splitter.ts';
 import { decodeHandshake, encodeHandshake, HANDSHAKE_BYTES_MAX, type Hello } from '../../wire/handshake.ts';
 import { TLS_HANDSHAKE_BYTE } from './tls-detection.ts';
 
-/** Hands all that comes from a socket to `take`, in memory that is only good during the call. */
+/** Passes each chunk from `socket` to `take`. The chunk's memory is valid only during the call. */
 export type ReadFrom = (socket: Socket, take: (chunk: Uint8Array) => void) => void;
 
 const slab = new Slab();
@@ -30,11 +30,11 @@ export interface AcceptedHost {
   readonly handshakeTimeoutMs: number;
   readonly log: Log;
   readonly readFrom: ReadFrom;
-  /** Milliseconds, monotonic. */
+  /** Monotonic time in milliseconds. */
   readonly monotonic: () => number;
-  /** Judges a hello: undefined takes the connection, else the reason for the refusal. */
+  /** Validates a hello. Returns the reason for refusing it, or undefined to accept the connection. */
   readonly onHello: (connection: AcceptedConnection, hello: Hello, socket: Socket) => string | undefined;
-  /** How loudly a refusal is told. */
+  /** Returns the log level for a refusal. */
   readonly refusalLevel: (hello: Hello, reason: string) => LogLevel;
   readonly onFrame: (peer: NodeId, frame: Uint8Array) => void;
   readonly onClosed: (connection: AcceptedConnection) => void;
@@ -46,7 +46,7 @@ export class AcceptedConnection {
   readonly #splitter: FrameSplitter;
   #timer: ReturnType<typeof setTimeout>;
   #hello: Hello | undefined = undefined;
-  /** What still comes is not read any more. */
+  /** Once refused, further input is ignored. */
   #isRefused = false;
   #handling = false;
   #heardAt = 0;
@@ -62,7 +62,7 @@ export class AcceptedConnection {
     socket.setNoDelay(true);
     socket.setKeepAlive(true, 5000);
     host.readFrom(socket, (chunk) => this.#push(chunk));
-    // 'close' follows and cleans up; there is nothing to say that 'peer-down' at the dialler does not.
+    // 'close' follows and cleans up. The dialing node already logs the error as 'peer-down'.
     socket.on('error', () => {});
     socket.on('close', () => {
       clearTimeout(this.#timer);
@@ -70,27 +70,27 @@ export class AcceptedConnection {
     });
   }
 
-  /** Who is at the other end; undefined before a hello was welcomed. */
+  /** The peer's id; undefined until its hello is accepted. */
   get peer(): NodeId | undefined {
     return this.#hello?.nodeId;
   }
 
-  /** The boot id the peer showed in its hello. */
+  /** The boot id in the peer's hello. */
   get bootId(): number | undefined {
     return this.#hello?.bootId;
   }
 
-  /** The protocol version of the connection; undefined before a hello was welcomed. */
+  /** The connection's protocol version; undefined until the hello is accepted. */
   get version(): number | undefined {
     return this.#hello?.protocolVersion;
   }
 
-  /** When bytes last came, on the monotonic clock. */
+  /** Monotonic time at which bytes last arrived. */
   get heardAt(): number {
     return this.#heardAt;
   }
 
-  /** Drops the connection. A `reason` is logged; without one it goes silently. */
+  /** Closes the connection, and logs `reason` if given. */
   close(reason?: string): void {
     if (reason !== undefined && !this.#socket.destroyed) {
       this.#host.log.write('warn', 'peer-connection-closed', {
@@ -102,13 +102,13 @@ export class AcceptedConnection {
     this.#socket.destroy();
   }
 
-  /** The peer is no member any more: what it still sends is taken for a while, then the connection is dropped. */
+  /** Called when the peer is no longer a member: keeps receiving for `GONE_MS`, then closes. */
   finish(): void {
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => this.close(), GONE_MS);
   }
 
-  /** The peer is a member again. */
+  /** Cancels `finish` because the peer is a member again. */
   resume(): void {
     clearTimeout(this.#timer);
   }
@@ -123,7 +123,7 @@ export class AcceptedConnection {
     try {
       this.#splitter.push(slab.copy(chunk));
     } catch (error) {
-      // What the node throws is a bug and must not be mistaken for a bad stream.
+      // An exception from the node is a bug and must not be mistaken for a corrupt stream.
       if (this.#handling || !(error instanceof CodedError)) throw error;
       this.close(error.message);
     }

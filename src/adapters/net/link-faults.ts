@@ -1,9 +1,10 @@
 /**
- * The links of a node of `dure dev`, which people may cut and slow down from its page to see what the others make of it.
+ * Fault injection for the links of a `dure dev` node, which users can partition or delay from the status
+ * page.
  *
- * As on a real network nothing is lost by it: what is sent while the node is cut off waits, as TCP would send it again, and
- * arrives in its order when the links are whole. What would be too much to keep, and what was there when a connection broke, is gone with the
- * connection.
+ * As with TCP on a real network, nothing is lost: frames sent during a network partition are queued and
+ * delivered in order when it heals. If a queue grows too large the connection is reset, and a broken
+ * connection loses its outgoing queue.
  */
 
 import type { NodeId, PeerAddress, Transport, TransportHandler } from '../../ports/transport.ts';
@@ -11,16 +12,16 @@ import type { TcpTransport } from './tcp-transport.ts';
 
 export interface LinkFault {
   readonly isCut: boolean;
-  /** In each direction. */
+  /** Added delay in each direction. */
   readonly delayMs: number;
 }
 
 const whole: LinkFault = { isCut: false, delayMs: 0 };
-/** So many bytes wait in each direction of a link; beyond that it is broken. */
+/** Maximum bytes queued per direction of a link; beyond that the connection is reset. */
 const heldBytesMax = 16 * 1024 * 1024;
 const stepMs = 5;
 
-/** One direction of the link with a peer. */
+/** Frames delayed in one direction of the link to a peer. */
 interface Queue {
   frames: { readonly frame: Uint8Array; readonly cameAt: number }[];
   bytes: number;
@@ -32,7 +33,10 @@ export class TrialLinks implements Transport {
   #fault: LinkFault = whole;
   readonly #outgoing: Map<NodeId, Queue> = new Map();
   readonly #incoming: Map<NodeId, Queue> = new Map();
-  /** Connections that were opened while the node is cut off, with their versions: it hears of them afterwards. */
+  /**
+   * Connections opened during the network partition, with their protocol versions. They are reported when it
+   * heals.
+   */
   readonly #opened: Map<NodeId, number | undefined> = new Map();
   #timer: ReturnType<typeof setInterval> | undefined;
 
@@ -50,7 +54,7 @@ export class TrialLinks implements Transport {
     this.#timer ??= setInterval(() => this.#deliver(), stepMs).unref();
   }
 
-  /** What the transport tells in place of `handler`. */
+  /** Wraps `handler` in one that applies the fault, to be passed to the inner transport. */
   hearFor(handler: TransportHandler): TransportHandler {
     this.#handler = handler;
     return {
@@ -60,17 +64,17 @@ export class TrialLinks implements Transport {
       },
       peerDown: (peer, reason) => {
         this.#outgoing.delete(peer);
-        // Of a connection that it has not heard of yet it need not hear that it is gone.
+        // The handler need not learn that a connection closed if it never learned that it opened.
         if (!this.#opened.delete(peer)) handler.peerDown(peer, reason);
       },
       frame: (peer, frame) => {
-        // It is read within the call, and its memory is used again.
+        // A queued frame is copied, because its memory may be reused after the call.
         if (!this.#hold(this.#incoming, peer, frame)) handler.frame(peer, frame);
       },
     };
   }
 
-  /** @returns whether it waits; false: nothing is amiss with the links, and nothing waits before it */
+  /** Queues the frame and returns true, unless there is no fault and the queue is empty. */
   #hold(queues: Map<NodeId, Queue>, peer: NodeId, frame: Uint8Array): boolean {
     const { isCut, delayMs } = this.#fault;
     const queue = queues.get(peer) ?? { frames: [], bytes: 0 };
@@ -95,7 +99,7 @@ export class TrialLinks implements Transport {
       }
     };
     release(this.#outgoing, (peer, frame) => {
-      // What follows must not arrive without it.
+      // Later frames must not arrive after a gap.
       if (!this.#inner.send(peer, frame)) this.#inner.reset(peer, 'a frame was lost');
     });
     release(this.#incoming, (peer, frame) => this.#handler?.frame(peer, frame));

@@ -1,15 +1,15 @@
 /**
- * A dialled connection: the half of a TCP transport that sends to one peer.
+ * An outbound connection: the half of the TCP transport that sends to one peer.
  *
- * It dials, says hello, waits for a welcome, and is then `up` until the connection breaks; after a loss it dials again,
- * soon at first and then less often, with jitter so that a cluster does not redial in step. After a refusal (a wrong
- * configuration, which nobody corrects within seconds) it waits longer.
+ * It dials, sends a hello, waits for the welcome, and is then `up` until the connection breaks. It redials
+ * with exponential backoff, with jitter so that nodes do not redial in lockstep. After a refusal it waits
+ * longer, since a misconfiguration is not fixed within seconds.
  *
- * It says hello in the latest protocol version, and to a peer that is of an older release once more, at once,
- * in an older version (`src/wire/handshake.ts`).
+ * The hello offers the latest protocol version. If the peer runs an older release, the node redials
+ * immediately with the previous version (`src/wire/handshake.ts`).
  *
- * The wait is counted from the start of the attempt before, so that an attempt which hung until its
- * timeout is followed by the next one at once: after a cut link heals it is in use within a second.
+ * The backoff counts from the start of the previous attempt, so an attempt that timed out is retried
+ * immediately, and a link is back in use within a second after a network partition heals.
  */
 
 import { connect, type Socket } from 'node:net';
@@ -34,40 +34,40 @@ export interface DialTarget {
   readonly port: number;
 }
 
-/** Times of a transport, milliseconds. */
+/** Timeouts and backoff of a transport. */
 export interface TransportTimes {
-  /** From dialling to the welcome; also from accepting to the hello. */
+  /** Limit from dialing to the welcome, and from accepting to the hello. */
   readonly handshakeTimeoutMs: number;
   readonly redialMinMs: number;
   readonly redialMaxMs: number;
-  /** Between attempts after a refusal. */
+  /** Backoff after a refusal. */
   readonly redialRefusedMs: number;
 }
 
 export interface DialledOptions {
   readonly peer: NodeId;
   readonly target: () => DialTarget;
-  /** As of now: members and epoch change. */
+  /** Returns the current identity; its members and epoch change over time. */
   readonly identity: () => HandshakeIdentity;
   readonly times: TransportTimes;
   readonly queueBytesMax: number;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  /** Undefined: in plain text. */
+  /** Undefined for plaintext. */
   readonly tls?: PeerTls | undefined;
-  /** @param version of the connection. */
+  /** @param version the connection's protocol version */
   readonly onUp: (version: number) => void;
   readonly onDown: (reason: string) => void;
 }
 
-/** `finishing`: only what was queued is still written. */
+/** In `finishing`, only frames already queued are written. */
 type State = 'waiting' | 'dialling' | 'up' | 'finishing' | 'closed';
 
 const keepAliveMs = 5000;
-/** An attempt without an answer for so long is given up when the peer shows that it is there, milliseconds. */
+/** An attempt unanswered for this long is restarted when the peer is known to be up. */
 const staleMs = 200;
-/** A peer that cannot be reached for longer is told, milliseconds. */
+/** A peer that is unreachable for longer than this is logged as a warning. */
 const lateMs = 3000;
 
 export class DialledConnection {
@@ -75,21 +75,21 @@ export class DialledConnection {
   #state: State = 'waiting';
   #socket: Socket | undefined = undefined;
   #timer: ReturnType<typeof setTimeout> | undefined = undefined;
-  /** Attempts since the connection last held. */
+  /** Failed attempts since the last stable connection. */
   #failures = 0;
   #failingSince = 0;
   #attemptAt = 0;
   #upAt = 0;
   #reasonLogged = '';
-  /** The protocol version of the hello that was said last. */
+  /** The protocol version of the last hello sent. */
   #version = 0;
-  /** The last attempt was made without TLS. */
+  /** True if the last attempt was made without TLS. */
   #isPlain = true;
-  /** How often the peer hung up in place of speaking TLS. */
+  /** How often the peer closed the connection instead of completing the TLS handshake. */
   #hangUps = 0;
-  /** Somebody is there, and TLS is being agreed on: that takes its time on a busy machine. */
+  /** True once TCP is connected. The TLS handshake that follows can be slow on a busy machine. */
   #isReached = false;
-  /** The boot id of the peer as it said in its welcome. */
+  /** The boot id in the peer's welcome. */
   #bootIdOfPeer: number | undefined = undefined;
 
   constructor(options: DialledOptions) {
@@ -100,7 +100,7 @@ export class DialledConnection {
     return this.#state === 'up';
   }
 
-  /** The protocol version of a connection that is up. */
+  /** The protocol version; meaningful while the connection is up. */
   get version(): number {
     return this.#version;
   }
@@ -109,7 +109,7 @@ export class DialledConnection {
     return this.#bootIdOfPeer;
   }
 
-  /** Queues a frame. False when the connection is not up or its queue is full. */
+  /** Queues a frame. Returns false if the connection is not up or its queue is full. */
   send(frame: Uint8Array): boolean {
     const socket = this.#socket;
     if (this.#state !== 'up' || socket === undefined) return false;
@@ -118,14 +118,14 @@ export class DialledConnection {
     return true;
   }
 
-  /** The operating system has taken all that was sent. */
+  /** True if the operating system has accepted all bytes sent. */
   get isDrained(): boolean {
     return this.#state === 'up' && this.#socket?.writableLength === 0;
   }
 
   /**
-   * Dials, unless it is up: at the start, and when the peer shows that it is there. An attempt that hangs
-   * was made into a link that was cut.
+   * Dials without waiting for the backoff, unless the connection is up. Called at startup and when the peer
+   * is known to be up. A stale attempt is restarted, because it was probably made during a network partition.
    */
   dialNow(): void {
     const isStale = this.#options.clock.monotonic() - this.#attemptAt >= staleMs;
@@ -135,7 +135,7 @@ export class DialledConnection {
     this.#dial();
   }
 
-  /** The peer is to be found at another address: the connection, or the attempt, to the one before is given up. */
+  /** Drops the connection or attempt and redials, because the peer's address has changed. */
   moved(): void {
     if (this.#state === 'up') this.#lose("the peer's address has changed", false);
     this.#failures = 0;
@@ -150,7 +150,7 @@ export class DialledConnection {
     socket?.destroy();
   }
 
-  /** Drops a connection that is up and dials anew. */
+  /** Drops a connection that is up, and redials. */
   reset(reason: string): void {
     if (this.#state === 'up') this.#lose(reason, false);
   }
@@ -161,8 +161,10 @@ export class DialledConnection {
   }
 
   /**
-   * The peer is no member any more: what was queued is still written, for `GONE_MS` at most, and nobody is told.
-   * @param done is called when the connection is closed.
+   * Called when the peer is no longer a member: writes out queued frames for at most `GONE_MS`, then closes
+   * without calling `onDown`.
+   *
+   * @param done called when the connection is closed
    */
   finish(done: () => void): void {
     const socket = this.#socket;
@@ -181,8 +183,8 @@ export class DialledConnection {
   }
 
   /**
-   * @param version of the hello; the latest if left out
-   * @param isPlain without TLS; as configured if left out
+   * @param version the protocol version to offer; defaults to the latest
+   * @param isPlain true to dial without TLS; defaults to the configuration
    */
   #dial(
     version: number = this.#options.identity().protocolVersion,
@@ -235,12 +237,12 @@ export class DialledConnection {
     socket.on('error', (error: NodeJS.ErrnoException) => {
       if (!this.#owns(socket)) return;
       const hungUp = !isSpoken && (error.code === 'ECONNRESET' || error.code === 'EPIPE');
-      // A peer that was just ended hangs up, too: only who does so again is spoken to without TLS.
+      // A peer that was just stopped also hangs up, so fall back to plaintext only on the second hang-up.
       const isFirst = hungUp && ++this.#hangUps % 2 === 1;
       if (!hungUp) this.#lose(wordsOf(error, target), false);
       else if (tls?.isRequired || isFirst) this.#lose(hungUpWords, false);
       else {
-        // One of a release that knows no TLS between nodes, or without a certificate.
+        // The peer has no certificate, or its release lacks TLS between nodes.
         this.#abandon();
         this.#dial(version, true);
       }
@@ -253,7 +255,10 @@ export class DialledConnection {
     }, times.handshakeTimeoutMs);
   }
 
-  /** Whether a socket is that of the present attempt or connection: others are of no interest any more. */
+  /**
+   * Returns true if `socket` belongs to the current attempt or connection. Events of other sockets are
+   * ignored.
+   */
   #owns(socket: Socket): boolean {
     return this.#socket === socket && this.#state !== 'finishing';
   }
@@ -282,19 +287,19 @@ export class DialledConnection {
     this.#state = 'up';
     this.#upAt = clock.monotonic();
     this.#reasonLogged = '';
-    // The node tells what that means for requests; this line is for whoever looks at the network.
+    // The node logs the effect on requests; this line is for debugging the network.
     log.write('debug', 'peer-up', { peer, version: this.#version });
     onUp(this.#version);
   }
 
-  /** Ends the attempt or the connection, and plans the next attempt. */
+  /** Ends the attempt or connection, and schedules the next attempt. */
   #lose(reason: string, refused: boolean): void {
     const { times, clock, random, onDown } = this.#options;
     const wasUp = this.#state === 'up';
     const now = clock.monotonic();
     this.#abandon();
     this.#state = 'waiting';
-    // A connection that held for a while starts over; one that is torn down at once does not.
+    // Only a connection that was stable for a while resets the backoff.
     if (wasUp && now - this.#upAt > times.redialMaxMs) this.#failures = 0;
     if (wasUp || this.#failures === 0) this.#failingSince = wasUp ? now : this.#attemptAt;
     this.#tell(wasUp, reason, refused, now);
@@ -310,8 +315,8 @@ export class DialledConnection {
   }
 
   /**
-   * The same reason again and again is said once, and a peer that is only a little late (a cluster that
-   * starts) is not worth a line.
+   * Logs a failure. A repeated reason, or a peer that is only slightly late (as when a cluster starts), is
+   * logged at debug level.
    */
   #tell(wasUp: boolean, reason: string, refused: boolean, now: number): void {
     const { log, peer } = this.#options;

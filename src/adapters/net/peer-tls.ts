@@ -1,9 +1,10 @@
 /**
- * TLS between nodes. Each end shows a certificate that the authority of the cluster signed and that has the name of the node in
- * it; who says to be `n4` must come with that of n4.
+ * Mutual TLS between nodes. Each end presents a certificate that the cluster's CA signed and that contains
+ * its node id: a peer claiming to be `n4` must present n4's certificate.
  *
- * TLS itself lets everybody in, and `faultOf` judges: so both ends can say in words why somebody is refused, and while a
- * cluster is brought to TLS those who cannot show a certificate yet are known by name.
+ * The TLS handshake admits everyone, and `faultOf` verifies the peer afterwards. Both ends can therefore
+ * report why a peer was rejected, and a cluster migrating to TLS knows which members still lack a
+ * certificate.
  */
 
 import { constants } from 'node:crypto';
@@ -23,20 +24,22 @@ import type { Certificates } from './certificates.ts';
 import { hearFirst } from './tls-detection.ts';
 
 export interface PeerTlsOptions {
-  /** With the authorities that sign nodes. */
+  /** Includes the CAs that sign node certificates. */
   readonly certificates: Pick<Certificates, 'now' | 'onChange'>;
-  /** Nodes that show no proper certificate are refused; else they are taken, in plain text too. */
+  /**
+   * If true, peers without a valid certificate are rejected. Otherwise they are accepted, even in plaintext.
+   */
   readonly isRequired: boolean;
   readonly log: Log;
 }
 
-/** A node that has no certificate yet comes to the same port and says so by ALPN. */
+/** ALPN name with which a node that has no certificate yet connects to the peer port. */
 export const NEWCOMER_PROTOCOL = 'dure-newcomer';
-/** A node that calls the HTTP routes of another one with a password comes to the same port, too. */
+/** ALPN name for HTTP calls between nodes that carry a password; they also use the peer port. */
 export const HTTP_PROTOCOL = 'dure-http';
 const peerProtocol = 'dure';
 
-/** From connecting to the end of the TLS handshake, milliseconds. */
+/** Limit from connecting to the end of the TLS handshake. */
 const patienceMs = 5000;
 
 const faults: Readonly<Record<string, string>> = {
@@ -73,7 +76,7 @@ export class PeerTls {
       else this.#servePeer(socket);
     });
     this.#server.on('tlsClientError', (error: NodeJS.ErrnoException, socket) => {
-      // Who hung up has given up waiting, and comes again.
+      // A peer that hung up has timed out and will retry.
       const level = error.code === 'ECONNRESET' ? 'debug' : 'warn';
       log.write(level, 'peer-refused', { from: socket.remoteAddress, reason: error.message });
       // After a handshake timeout Node.js leaves the socket open.
@@ -89,12 +92,12 @@ export class PeerTls {
     this.#servePeer = serve;
   }
 
-  /** @param serve gets those who have no certificate yet, or want a new one */
+  /** @param serve receives the connections of nodes that request a first or a renewed certificate */
   onNewcomer(serve: (socket: TLSSocket) => void): void {
     this.#serveNewcomer = serve;
   }
 
-  /** @param serve gets the HTTP connections of nodes whose certificate the authority signed */
+  /** @param serve receives the HTTP connections of nodes whose certificate the CA signed */
   onHttp(serve: (socket: Socket) => void): void {
     this.#serveHttp = serve;
   }
@@ -109,7 +112,7 @@ export class PeerTls {
     socket.destroy();
   }
 
-  /** Takes somebody who has connected to the port for peers. */
+  /** Accepts a connection to the peer port, in TLS or plaintext. */
   accept(socket: Socket): void {
     hearFirst(socket, patienceMs, (isTls) => {
       if (isTls) this.#server.emit('connection', socket);
@@ -117,7 +120,7 @@ export class PeerTls {
     });
   }
 
-  /** Dials a peer. Who is there is to be judged by `faultOf` on 'secureConnect'. */
+  /** Dials a peer. The caller must verify it with `faultOf` on 'secureConnect'. */
   dial(host: string, port: number, protocol: string = peerProtocol): TLSSocket {
     return connect({
       host,
@@ -129,7 +132,10 @@ export class PeerTls {
     });
   }
 
-  /** @returns why whoever is at the other end has not proved to be this node, in words that go on from its name */
+  /**
+   * Returns why the other end has not proved to be `nodeId`, as a phrase that follows its name, or undefined
+   * if it has.
+   */
   faultOf(socket: Socket, nodeId: string): string | undefined {
     if (!(socket instanceof TLSSocket)) return 'uses plain text, and this node requires TLS';
     const certificate = socket.getPeerX509Certificate();
@@ -145,7 +151,11 @@ export class PeerTls {
     return `presents the certificate of ${names.length === 0 ? 'nobody' : names.map((name) => `"${name}"`).join(', ')}`;
   }
 
-  /** OpenSSL gives one code for any expired certificate on the path. @param expiresAt of the peer's own certificate */
+  /**
+   * Describes what has expired; OpenSSL uses one code for any certificate in the chain.
+   *
+   * @param expiresAt expiry of the peer's own certificate
+   */
   #expiryFault(expiresAt: number): string {
     const { validities = [] } = this.#options.certificates.now;
     const authorities = validities.filter(({ role }) => role === 'authority');
@@ -155,9 +165,9 @@ export class PeerTls {
   }
 }
 
-/** Names of nodes in a certificate: the DNS names among its alternative names. */
+/** Returns the node ids in a certificate: the DNS names among its subject alternative names. */
 export function namesIn(subjectAltName: string | undefined): string[] {
-  // Node.js puts a name in quotes that could be taken for several. No name of a node needs them.
+  // Node.js quotes a name that could be parsed as several. No node id needs quotes.
   if (subjectAltName === undefined || subjectAltName.includes('"')) return [];
   return subjectAltName.split(', ').flatMap((name) => (name.startsWith('DNS:') ? [name.slice(4)] : []));
 }
@@ -169,7 +179,7 @@ function contextOf({ now: { cert, key, ca } }: Pick<Certificates, 'now'>): Secur
     ca,
     minVersion: 'TLSv1.3',
     ciphers: 'TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256',
-    // Connections last. A session that is taken up again would show no certificate.
+    // Connections are long-lived, and a resumed session would present no certificate.
     secureOptions: constants.SSL_OP_NO_TICKET,
   };
 }

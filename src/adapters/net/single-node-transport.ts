@@ -1,4 +1,4 @@
-/** The transport port of a node that is alone: there is nobody to send to, so no port is opened. */
+/** The transport of a single node: it has no peers and opens no port. */
 
 import type { Transport } from '../../ports/transport.ts';
 

@@ -1,13 +1,12 @@
 /**
  * The transport port over TCP.
  *
- * There are two connections between each pair of nodes, one for each direction. This node dials every other member and
- * sends its frames there (`outbound-connection.ts`); what it accepts only receives (`inbound-connection.ts`). So there is never a
- * question who owns a connection: a node looks after the one it dialled, and the other end just lets go.
+ * Each pair of nodes has two connections, one per direction. A node dials every other member and only sends
+ * on that connection (`outbound-connection.ts`); on accepted connections it only receives
+ * (`inbound-connection.ts`). Ownership is thus unambiguous: the dialing node maintains the connection.
  *
- * The members change (`setPeers`): new ones are dialled, connections to others are closed when all is sent.
- *
- * The node hands over one frame a peer a turn, so a frame is one `write` on a socket, nothing more.
+ * When the members change (`setPeers`), new ones are dialed, and connections to former ones are closed once
+ * drained. The node passes one frame per peer and iteration, so each frame is a single socket `write`.
  */
 
 import { createServer, type Server, type Socket } from 'node:net';
@@ -25,8 +24,8 @@ import type { PeerTls } from './peer-tls.ts';
 export type { DialTarget, TransportTimes } from './outbound-connection.ts';
 
 /**
- * An attempt into a link that is cut ends before the operating system would send its first packet again (after
- * 1 s), and the next follows at once: so a link that heals is in use within a second, however long it was cut.
+ * An attempt during a network partition times out before TCP's first retransmission (1 s), and the next
+ * follows immediately. A healed link is therefore in use within a second, however long the outage.
  */
 const TRANSPORT_TIMES_DEFAULT: TransportTimes = {
   handshakeTimeoutMs: 800,
@@ -35,13 +34,13 @@ const TRANSPORT_TIMES_DEFAULT: TransportTimes = {
   redialRefusedMs: 5000,
 };
 
-/** Another connection of the same peer that was heard within this time is alive, milliseconds. */
+/** A peer's existing connection counts as alive if it received data within this time. */
 const aliveMs = 1000;
 
-/** Connections that have not said hello; beyond it new ones are closed at once. */
+/** Maximum connections that have not sent a hello; further ones are closed immediately. */
 const withoutHelloMax = 256;
 
-/** Nodes whose last refusal is remembered, so that the same is not told at each of their attempts. */
+/** Maximum peers whose last refusal is remembered, to avoid logging it on every attempt. */
 const refusedMax = 64;
 
 const unprovenMeaning = 'it is accepted only because "insecure" is set';
@@ -51,54 +50,54 @@ const byEvents: ReadFrom = (socket, take) => socket.on('data', take);
 export interface TcpTransportOptions {
   readonly nodeId: NodeId;
   readonly clusterName: string;
-  /** Every member, this node included, until `setPeers` says otherwise. */
+  /** The initial members, including this node. `setPeers` replaces them. */
   readonly members: readonly PeerAddress[];
-  /** Of the topology they are the members of; 1, the founding one, if left out. */
+  /** The topology epoch of `members`. Defaults to 1, the bootstrap epoch. */
   readonly epoch?: number | undefined;
   /** Where to listen for peers. */
   readonly bind: DialTarget;
-  /** A u32 drawn at random by this process. */
+  /** A random u32 that identifies this process. */
   readonly bootId: number;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
   readonly times?: Partial<TransportTimes>;
-  /** Undefined: peers are dialled and taken in plain text. */
+  /** Undefined for plaintext in both directions. */
   readonly tls?: PeerTls | undefined;
-  /** How accepted sockets are read; by their events if left out. */
+  /** How accepted sockets are read. Defaults to 'data' events. */
   readonly readFrom?: ReadFrom;
-  /** Bytes queued for one peer above which `send` refuses; 64 MiB if left out. */
+  /** Bytes queued per peer above which `send` returns false. Defaults to 64 MiB. */
   readonly queueBytesMax?: number;
-  /** Where to dial instead of a member's own address, so that a test can put a proxy between. */
+  /** Overrides a member's address, so that a test can insert a proxy. */
   readonly dialTarget?: (peer: NodeId) => DialTarget | undefined;
-  /** The latest protocol version to speak, and the oldest; what this release speaks if left out. */
+  /** The latest and the oldest protocol version to speak. Default to those of this release. */
   readonly protocolVersion?: number | undefined;
   readonly protocolVersionLeast?: number | undefined;
 }
 
 export class TcpTransport implements Transport {
   readonly #options: TcpTransportOptions;
-  /** Replaced as a whole when the members change. */
+  /** Replaced, not mutated, when the members change. */
   #identity: HandshakeIdentity;
   readonly #times: TransportTimes;
   readonly #dialled: Map<NodeId, DialledConnection> = new Map();
-  /** Where the other members listen. */
+  /** The peer addresses of the other members. */
   readonly #addresses: Map<NodeId, DialTarget> = new Map();
-  /** Connections to nodes that are no members any more, until all is sent. */
+  /** Connections to former members that are still draining. */
   readonly #finishing: Set<DialledConnection> = new Set();
-  /** The one welcomed connection of each peer. */
+  /** Each peer's one inbound connection that completed the handshake. */
   readonly #accepted: Map<NodeId, AcceptedConnection> = new Map();
   readonly #open: Set<AcceptedConnection> = new Set();
-  /** With TLS: every connection to the port, as it came. */
+  /** With TLS: the raw socket of every connection to the port. */
   readonly #arrived: Set<Socket> = new Set();
-  /** The reason of the last refusal of a node. */
+  /** The reason for each peer's last refusal. */
   readonly #refused: Map<NodeId, string> = new Map();
-  /** Peers that could not prove who they are, and are taken all the same. */
+  /** Peers that were accepted without authentication. */
   readonly #unproven: Map<NodeId, string> = new Map();
   readonly #server: Server;
   #handler: TransportHandler | undefined = undefined;
   #closed = false;
-  /** Takes no new connections: see `link-faults.ts`. */
+  /** If true, new inbound connections are dropped; see `link-faults.ts`. */
   isDeaf = false;
 
   constructor(options: TcpTransportOptions) {
@@ -120,8 +119,9 @@ export class TcpTransport implements Transport {
   }
 
   /**
-   * Listens, then dials every other member. Once.
-   * @param done gets the error of the port (`EADDRINUSE`, …) or nothing.
+   * Listens, then dials every other member. May be called only once.
+   *
+   * @param done receives the listen error (such as `EADDRINUSE`), if any
    */
   start(handler: TransportHandler, done: (error?: Error) => void): void {
     assert(this.#handler === undefined, 'a transport is started once');
@@ -137,7 +137,7 @@ export class TcpTransport implements Transport {
     });
   }
 
-  /** The port it listens on, for a bind to port 0. */
+  /** The port it listens on; useful after binding to port 0. */
   get port(): number {
     const address = this.#server.address();
     return address !== null && typeof address === 'object' ? address.port : 0;
@@ -195,7 +195,7 @@ export class TcpTransport implements Transport {
     this.#dialled.get(peer)?.reset(reason);
   }
 
-  /** Closes all connections and the port. The handler hears nothing any more. */
+  /** Closes all connections and the port. The handler receives no further calls. */
   close(done: () => void): void {
     this.#closed = true;
     for (const connection of this.#dialled.values()) connection.close();
@@ -223,7 +223,7 @@ export class TcpTransport implements Transport {
     });
   }
 
-  /** Somebody connected, and it is to be seen how it speaks. */
+  /** Accepts a connection that may be TLS or plaintext. */
   #hear(socket: Socket, tls: PeerTls): void {
     if (this.#closed || this.#arrived.size - this.#accepted.size >= withoutHelloMax) {
       socket.destroy();
@@ -260,12 +260,15 @@ export class TcpTransport implements Transport {
     this.#open.add(connection);
   }
 
-  /** Peers that have not proved who they are, and why: they are taken while TLS is not required. */
+  /** Unauthenticated peers, each with the reason. They are accepted while TLS is not required. */
   get unproven(): ReadonlyMap<NodeId, string> {
     return this.#unproven;
   }
 
-  /** Says why a peer is not believed to be who it says; nothing if it is, or need not prove it. */
+  /**
+   * Returns the reason to refuse a peer that fails authentication, or undefined if it passes or TLS is
+   * optional.
+   */
   #proofRefusal({ nodeId }: Hello, socket: Socket): string | undefined {
     const { tls, log } = this.#options;
     const fault = tls?.faultOf(socket, nodeId);
@@ -282,7 +285,7 @@ export class TcpTransport implements Transport {
     return undefined;
   }
 
-  /** Takes the connection of a peer, in place of an older one, or says why not. */
+  /** Registers a peer's connection in place of any older one, or returns the reason for refusing it. */
   #judge(connection: AcceptedConnection, hello: Hello): string | undefined {
     const reason = checkHello(this.#identity, hello);
     if (reason !== undefined) return reason;
@@ -290,7 +293,7 @@ export class TcpTransport implements Transport {
     const older = this.#accepted.get(peer);
     if (older !== undefined) {
       const silenceMs = this.#options.clock.monotonic() - older.heardAt;
-      // A restarted peer lost its old connection; one that still talks is somebody else.
+      // A restarted peer has lost its old connection. If that is still active, this is another process.
       if (older.bootId !== hello.bootId && silenceMs < aliveMs) {
         return (
           `duplicate id: another process with the ID "${peer}" is connected and was active ` +
@@ -302,12 +305,12 @@ export class TcpTransport implements Transport {
     this.#accepted.set(peer, connection);
     const dialled = this.#dialled.get(peer);
     if (dialled?.isUp && dialled.bootIdOfPeer !== hello.bootId) dialled.reset('the peer was restarted');
-    // The peer is there: no need to wait for the next attempt.
+    // The peer is up, so skip the backoff.
     dialled?.dialNow();
     return undefined;
   }
 
-  /** A node that is refused tries again and again: the same reason is said once. */
+  /** A refused node keeps retrying, so each reason is logged as a warning only once. */
   #refusalLevel(peer: NodeId, reason: string): LogLevel {
     if (this.#refused.get(peer) === reason) return 'debug';
     if (this.#refused.size >= refusedMax) this.#refused.clear();

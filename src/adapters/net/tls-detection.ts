@@ -1,13 +1,14 @@
-/** Tells how somebody who connected begins to speak, by TLS or in plain text, so that one port takes both. */
+/** Detects whether a new connection starts with TLS or plaintext, so that one port can serve both. */
 
 import type { Socket } from 'node:net';
 
-/** Of a TLS record that begins a handshake: RFC 8446, section 5.1. */
+/** The first byte of a TLS handshake record (RFC 8446, section 5.1). */
 export const TLS_HANDSHAKE_BYTE = 22;
 
 /**
- * Waits for the first byte, and gives it back to the socket. Whoever is told gets the socket, and listens for errors.
- * @param patienceMs who says nothing for so long is taken for one in plain text
+ * Peeks at the socket's first byte. The callback takes over the socket and must listen for errors.
+ *
+ * @param timeoutMs a connection that is silent for this long is treated as plaintext
  */
 export function hearFirst(socket: Socket, patienceMs: number, tell: (isTls: boolean) => void): void {
   const look = (): void => {

@@ -1,6 +1,6 @@
 /**
- * Lets clients come by TLS or in plain text through one port: a TLS client begins with a byte that no command and no HTTP request
- * begins with. So a cluster takes up TLS without new ports, client by client.
+ * Serves TLS and plaintext clients on one port. A TLS handshake starts with a byte that no command or HTTP
+ * request starts with, so a cluster can migrate to TLS one client at a time, without new ports.
  */
 
 import type { Socket } from 'node:net';
@@ -12,15 +12,15 @@ import { hearFirst } from './tls-detection.ts';
 
 export interface TlsDoorOptions {
   readonly certificates: Certificates;
-  /** Clients of other machines must use TLS. */
+  /** If true, clients that are not on the loopback interface must use TLS. */
   readonly isRequired: boolean;
   readonly log: Log;
 }
 
-/** A client has connected: it is to be served once it is known how it speaks. */
+/** Handles a new client connection. */
 export type AcceptClient = (socket: Socket) => void;
 
-/** A client that says nothing for so long is taken for one in plain text; a handshake may take so long, milliseconds. */
+/** Limit for the TLS handshake. A client that is silent for this long is treated as plaintext. */
 const patienceMs = 10_000;
 
 export class TlsDoor {
@@ -28,7 +28,7 @@ export class TlsDoor {
   readonly #server: Server;
   readonly #serve: AcceptClient;
 
-  /** @param serve given each client's socket, which by then shows and takes plain text */
+  /** @param serve receives each client's socket, which reads and writes plaintext by then */
   constructor(options: TlsDoorOptions, serve: AcceptClient) {
     const { certificates, log } = options;
     this.#options = options;
@@ -52,7 +52,7 @@ export class TlsDoor {
     });
   }
 
-  /** Takes a client that has connected. */
+  /** Accepts a client connection, in TLS or plaintext. */
   readonly accept: AcceptClient = (socket) => {
     hearFirst(socket, patienceMs, (isTls) => {
       if (isTls) this.#handshake(socket);
@@ -67,7 +67,7 @@ export class TlsDoor {
     this.#server.emit('connection', socket);
   }
 
-  /** In the words of the Redis protocol: HTTP refuses by itself, request by request. */
+  /** Rejects with a RESP error. The HTTP server does its own rejecting, per request. */
   #refuse(socket: Socket): void {
     socket.on('error', () => {});
     socket.write('-ERR this node takes clients of other machines by TLS only: connect with rediss://\r\n');

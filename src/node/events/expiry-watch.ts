@@ -1,15 +1,16 @@
 /**
- * Says that keys expired, soon after their time, while somebody asks for it.
+ * Publishes `expired` keyspace events shortly after keys expire, while these events are enabled.
  *
- * A value that expired is dead for every reader, and its row is dropped later, so no write marks the moment. The first live replica
- * reads the key under its policy, and notifies if the newest row is still the one that expired. It writes nothing: a delete would
- * overwrite a renewal that the read did not see, and would make the verdict of one clock permanent.
+ * Expiry writes nothing: readers treat the value as absent, and the row is dropped later. So the first live
+ * replica reads the key under its policy, and notifies if the newest row is still the expired one. It does
+ * not delete the key, because that could overwrite a renewal that the read missed, and would make one clock's
+ * verdict permanent.
  *
- * The other replicas keep the key for a few seconds, and take over if the first one fails meanwhile. They cannot know whether it had
- * notified, so a failover may repeat an event.
+ * The other replicas track the key for a few seconds and take over if the first one fails. They cannot know
+ * whether it had notified, so a failover may repeat an event.
  *
- * Which keys will expire is found by one walk over what this node holds, and from then on by what changes. Of many only those
- * that go first are kept in mind, and another walk finds the next ones.
+ * Expiring keys are found by one scan of local storage, and from then on by watching changes. If there are
+ * too many, only those that expire first are tracked, and a later scan finds the next ones.
  */
 
 import { type ByteString, equalBytes } from '../../base/bytes.ts';
@@ -23,24 +24,27 @@ import { versionsOfRow } from '../../rows/siblings.ts';
 import type { Reads } from '../requests/reads.ts';
 import type { NodeContext } from '../shared/context.ts';
 
-/** Between two looks at the clock, milliseconds. */
+/** Interval between checks for due keys. */
 const lookMs = 100;
-/** A key that another node is to report, or that could not be read, is looked at again after so long, milliseconds. */
+/** Delay before rechecking a key that another node should report, or that could not be read. */
 const againMs = 1000;
-/** A key that could not be read is given up so long after its time, milliseconds. */
+/** A key that cannot be read is dropped this long after its expiry. */
 const giveUpMs = 30_000;
-/** The other replicas keep a key for so many times `limits.silenceMaxMs`, after which a silent node no longer counts as live. */
+/**
+ * The other replicas track a key for this multiple of `limits.silenceMaxMs`, the time after which a silent
+ * node no longer counts as live.
+ */
 const takeoverSilences = 3;
-/** Rows read at a time on the walk. */
+/** Rows per page of the scan. */
 const pageRows = 512;
-/** Of its time a node gives one part in so many to the walk. */
+/** The scan uses at most one part in this many of the node's time. */
 const walkShare = 10;
-/** The next walk begins so long before the keys are due that the last one left out, milliseconds. */
+/** The next scan starts this long before the first untracked key can expire. */
 const walkAheadMs = 60_000;
-/** Keys that are read at the same time. */
+/** Maximum concurrent reads. */
 const underwayMax = 256;
 
-/** What it needs of its node: `NodeContext` has it. */
+/** The subset of `NodeContext` that the watcher uses. */
 export interface ExpiryNeeds extends Pick<NodeContext, 'self' | 'now' | 'wall'> {
   readonly limits: Pick<NodeContext['limits'], 'silenceMaxMs'>;
   readonly links: Pick<NodeContext['links'], 'isClockDoubted'>;
@@ -53,22 +57,22 @@ export class ExpiryWatch {
   readonly #storage: Pick<Storage, 'range'>;
   readonly #reads: Pick<Reads, 'readVersions'>;
   readonly #tell: (key: ByteString) => void;
-  /** What expired before that is told by nobody. */
+  /** Keys that expired before this time are not reported. */
   #since: number;
-  /** When to look at a key. */
+  /** When each tracked key is due. */
   readonly #times: Map<RowKey, number> = new Map();
-  /** The least of them, or less. */
+  /** A lower bound on those times. */
   #soonest = Number.POSITIVE_INFINITY;
-  /** Keys that expire later are not kept in mind. */
+  /** Keys that expire at or after this time are not tracked. */
   #until = Number.POSITIVE_INFINITY;
   readonly #keysMax: number;
   #trimAt: number;
   readonly #changed: Set<RowKey> = new Set();
-  /** Where the walk goes on; undefined when it is over. */
+  /** The scan's cursor; undefined when it has finished. */
   #walkFrom: RowKey | undefined = slotStart(0);
-  /** The walk is for keys that expire from this time on: an earlier walk found the others. */
+  /** The scan tracks only keys that expire at or after this time; an earlier scan found the others. */
   #walkSince = 0;
-  /** Keys that fell due during the walk, which must not find them a second time. */
+  /** Keys that became due during the scan, which must not track them again. */
   readonly #dueInWalk: Set<RowKey> = new Set();
   #isReading = false;
   #walkAt = 0;
@@ -77,8 +81,8 @@ export class ExpiryWatch {
   #lookAt = 0;
 
   /**
-   * @param tell says the event for a key
-   * @param keysMax so many are kept in mind
+   * @param notify publishes the event for a key
+   * @param keysMax number of tracked keys above which the later half is dropped
    */
   constructor(
     context: ExpiryNeeds,
@@ -96,7 +100,7 @@ export class ExpiryWatch {
     this.#since = context.wall();
   }
 
-  /** Told of every row that changes in storage. */
+  /** Called for every row that changes in storage. */
   rowChanged(rowKey: RowKey): void {
     if (isHeadKey(rowKey)) this.#changed.add(rowKey);
   }
@@ -106,9 +110,10 @@ export class ExpiryWatch {
     if (now < this.#lookAt) return;
     this.#lookAt = now + lookMs;
     const [wall, isDoubted] = [this.#context.wall(), this.#isClockDoubted()];
-    // The clock may have been ahead at the start.
+    // The clock may have been ahead at startup.
     this.#since = Math.min(this.#since, wall);
-    // Repair and moves also bring rows that expired long ago, and that another replica has reported.
+    // Anti-entropy and rebalancing also deliver rows that expired long ago, which another replica has
+    // reported.
     const since = isDoubted ? 0 : wall - this.#takeoverMs;
     for (const rowKey of this.#changed) this.#note(rowKey, this.#held(rowKey), since);
     this.#changed.clear();
@@ -135,7 +140,7 @@ export class ExpiryWatch {
     }
   }
 
-  /** Notes when a row expires, if it does, and not before `since`. */
+  /** Tracks the row's expiry, if it has one at or after `since`. */
   #note(rowKey: RowKey, row: Row | undefined, since = 0): void {
     const expireAt = row === undefined || isTombstone(row) ? 0 : rowExpireAt(row);
     if (expireAt <= this.#since || expireAt >= this.#until) this.#times.delete(rowKey);
@@ -148,12 +153,12 @@ export class ExpiryWatch {
     if (this.#times.size > this.#trimAt) this.#trim();
   }
 
-  /** Forgets the later half. */
+  /** Drops the half of the keys that expire last. */
   #trim(): void {
     const middle = Float64Array.from(this.#times.values()).sort()[this.#times.size >> 1]!;
     this.#until = middle + 1;
     for (const [rowKey, time] of this.#times) if (time > middle) this.#times.delete(rowKey);
-    // All of them may expire at the same time.
+    // If all keys expire at the same time, none was dropped.
     this.#trimAt = Math.max(this.#keysMax, 2 * this.#times.size);
   }
 
@@ -171,10 +176,10 @@ export class ExpiryWatch {
     this.#storage.range(query, (error, entries) => {
       this.#isReading = false;
       this.#walkAt = now + (this.#context.now() - now) * walkShare;
-      // What cannot be read now is read at the next tick.
+      // A failed read is retried on a later tick.
       if (error !== undefined) return;
       for (const { key, value } of entries) {
-        // A row that changes meanwhile is looked at by itself.
+        // A row that changes during the scan is handled by `rowChanged`.
         if (!isHeadKey(key) || rowExpireAt(value) === 0 || this.#times.has(key)) continue;
         const isReported = this.#dueInWalk.has(key) && rowExpireAt(value) <= this.#context.wall();
         if (!isReported) this.#note(key, value, this.#walkSince);
@@ -198,7 +203,7 @@ export class ExpiryWatch {
     }
   }
 
-  /** Reports a key whose time came, if that is this node's to do. */
+  /** Reports a due key if this node is its first live replica. */
   #expire(rowKey: RowKey): void {
     const context = this.#context;
     const row = this.#held(rowKey);
@@ -221,7 +226,7 @@ export class ExpiryWatch {
     this.#reads.readVersions(key, {}, (_error, newest) => {
       this.#underway--;
       if (newest?.versions.length === 0 && equalBytes(newest.context, expired)) this.#tell(key);
-      // The read failed, or found a newer row, which read repair brings here.
+      // The read failed, or found a newer row, which read repair will deliver.
       else againWithin(giveUpMs);
     });
   }

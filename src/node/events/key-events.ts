@@ -1,11 +1,11 @@
 /**
- * Events of keys: who subscribed is told what happens to them, if `notify-keyspace-events` asks for it.
+ * Keyspace notifications, as configured by `notify-keyspace-events`.
  *
- * The node that a client asked says the events, once the request is answered without an error: so each is said once, and not
- * once a replica, and not for what came to nothing. It needs no more than what the answer shows, so writes are as quick as
- * otherwise. Only where new keys are asked for (`n`) they have to look first, at the coordinator of their slot.
+ * The node that received a request publishes its events once it has succeeded. Each event is thus published
+ * once, not once per replica, and never for a failed request. Events are derived from the reply, so writes
+ * are no slower. Only `new` events (class `n`) make a write read the key first, at the slot's coordinator.
  *
- * What expires is no request of anybody: `expiry-watch.ts`.
+ * Expiry is not caused by a request; see `expiry-watch.ts`.
  */
 
 import { type ByteString, byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
@@ -40,12 +40,18 @@ import { isSiblingsPolicy } from '../requests/visible-value.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { ExpiryWatch } from './expiry-watch.ts';
 
-/** The program that carries out one update and says besides whether the key is new. */
+/**
+ * The transaction that executes one update and also reports whether it created the key. Its name is sent to
+ * peers.
+ */
 const lookingName = '@looking';
 
 type Updates = ReadonlyMap<string, UpdateFunction | Program>;
 
-/** Arguments: the key, the name of the update, its arguments. For a plain write the name is empty, and the value follows with its time of expiry. */
+/**
+ * Its arguments are the key, the update's name and the update's arguments. For a plain write the name is
+ * empty, followed by the value, expiry time and kind.
+ */
 function lookingProgram(updates: Updates): readonly [string, Program] {
   const run: Program['run'] = (view, [key, operation, ...args]) => {
     const own = byteString(key!);
@@ -66,7 +72,7 @@ function plainWrite([value, expireAt, kind]: readonly Uint8Array[]): ReturnType<
   return { reply: null, body: { kind: numbers[1]!, value: value!, expireAt: numbers[0]! }, isNew: true };
 }
 
-/** The updates of a node, and with them what events need. */
+/** Extends a node's updates with the transaction that `new` events need. */
 export function withEventPrograms(updates: Updates): Pick<Updates, 'get'> {
   const own = new Map([lookingProgram(updates)]);
   return { get: (name) => updates.get(name) ?? own.get(name) };
@@ -83,7 +89,7 @@ export interface EventParts {
 
 export class KeyEvents {
   readonly #parts: EventParts;
-  /** Classes that are asked for; 0 for no events at all. */
+  /** The enabled event classes; 0 if notifications are off. */
   classes = 0;
   #expiry: ExpiryWatch | undefined = undefined;
 
@@ -105,7 +111,7 @@ export class KeyEvents {
     }
   }
 
-  /** Told of every row that changes in storage. */
+  /** Called for every row that changes in storage. */
   rowChanged(rowKey: RowKey): void {
     this.#expiry?.rowChanged(rowKey);
   }
@@ -128,12 +134,12 @@ export class KeyEvents {
     }
   }
 
-  /** Clients hear of reads of what is not there. */
+  /** True if `keymiss` events are enabled. */
   get hearsMisses(): boolean {
     return (this.classes & EVENTS_MISS) !== 0;
   }
 
-  /** What a read is answered to. */
+  /** Wraps a read's callback to publish `keymiss` if the key is absent. */
   reading(key: ByteString, { isSilent }: RequestOptions, done: ReadDone): ReadDone {
     if (!this.hearsMisses || isSilent === true) return done;
     return (error, row) => {
@@ -152,7 +158,7 @@ export class KeyEvents {
       }
       done(error, progress);
     };
-    // A sibling is written without a look at the others.
+    // A sibling is written without reading the others.
     const isSibling = options.context !== undefined || isSiblingsPolicy(policies.of(key, options.policy));
     if (isSibling || !this.#looksFirst) requests.writes.write(key, body, options, false, written);
     else {

@@ -1,13 +1,13 @@
 /**
- * The policy handler: takes changes of policies at run time, keeps them, and brings them to all nodes.
+ * Accepts run-time changes to policies and cluster metadata, stores them, and replicates them to all nodes.
  *
- * A change is stored here first, then sent to every member that is reached, and each says when it is durable there. A
- * member that is away is not waited for: every few seconds each node compares the digest of its rules with that of
- * another, the next on its list; if these differ, both send all their rules and merge them
- * (`src/coordinator/policy-document.ts` says why all end up the same; why nobody votes on them is
- * docs/internals/policies.md).
+ * A change is stored locally, then sent to every live member, which acknowledges it once durable. Unavailable
+ * members are not waited for. Instead, every few seconds each node sends the digest of its rules to the next
+ * live peer; if the digests differ, both exchange and merge all their rules. No digests are sent until
+ * something has been set at run time.
  *
- * While nothing was ever set at run time nothing is compared.
+ * `src/coordinator/policy-document.ts` explains why the nodes converge, and docs/internals/policies.md why
+ * this needs no consensus.
  */
 
 import type { ByteReader, ByteString } from '../../base/bytes.ts';
@@ -59,20 +59,20 @@ import { timestampNow } from '../shared/context.ts';
 
 export const policiesKey: ByteString = `${META_PREFIX}policies`;
 
-/** Fingerprints are compared with one member this often, milliseconds. */
+/** Interval between digest comparisons, each with one peer. */
 const compareIntervalMs = 3000;
-/** Live members are waited for so long, milliseconds: each makes one small commit. */
+/** How long to wait for live members, each of which makes one small write. */
 const acknowledgeMs = 2000;
-/** A node that starts waits so long for a member that it can ask, milliseconds. */
+/** How long a starting node waits for a live peer to fetch rules from. */
 const companyMs = 1000;
-/** Changes of this node on their way to the others at a time. */
+/** Maximum changes in flight from this node. */
 const changesMax = 64;
-/** Of all notes together. */
+/** Maximum total size of all cluster metadata entries. */
 const notesBytesMax = 4 * 1024 * 1024;
-/** A warning about a member's clock comes at most so often, milliseconds. */
+/** Minimum interval between warnings about a member's clock. */
 const warnIntervalMs = 60_000;
 
-/** A change that was stored here and is on its way to the others. */
+/** A change that is stored locally and awaits acknowledgements. */
 interface Underway {
   readonly waiting: Set<NodeId>;
   readonly acknowledged: NodeId[];
@@ -85,9 +85,9 @@ function refuse(code: ErrorCode, message: string): CodedError {
   return new CodedError(code, 'fail', `${message}; nothing was changed`);
 }
 
-/** A change before it has its time. */
+/** A rule that has no timestamp yet. */
 interface Line extends Pick<StampedRule, 'prefix' | 'policy' | 'note'> {
-  /** Makes the note, where it depends on when that is. */
+  /** Builds the metadata value if it depends on the timestamp. */
   readonly noteAt?: (stamp: NoteStamp) => Uint8Array;
 }
 
@@ -97,22 +97,22 @@ export class PolicyHandler implements FamilyHandler {
   readonly #policies: Policies;
   readonly #storage: Storage;
   readonly #hlc = new Hlc();
-  /** In force here, and durable. */
+  /** The document that is in force and durable. */
   #document: PolicyDocument = PolicyDocument.EMPTY;
-  /** The newest that was handed to storage: has at least all that `#document` has. */
+  /** The latest document submitted to storage; it includes everything in `#document`. */
   #laid: PolicyDocument = PolicyDocument.EMPTY;
-  /** Changes that wait for storage here. */
+  /** Number of local changes waiting for storage. */
   #storing = 0;
   readonly #underway: Map<number, Underway> = new Map();
   #id = 0;
   #compareAt = 0;
   #compareNext = 0;
   #warnAt = 0;
-  /** What was kept is read back: others are listened to. */
+  /** True once the stored document is loaded; only then are peers' rules accepted. */
   #isStarted = false;
-  /** Who waits until this node has heard what others know, and until when. */
+  /** The pending `learn` call and its deadline. */
   #learning: { readonly done: () => void; readonly deadline: number } | undefined = undefined;
-  /** Set while changes are taken. */
+  /** True while changes are accepted. */
   open = false;
 
   constructor(context: NodeContext, policies: Policies, storage: Storage) {
@@ -122,8 +122,9 @@ export class PolicyHandler implements FamilyHandler {
   }
 
   /**
-   * Reads what was kept.
-   * @throws CodedError when storage cannot be read.
+   * Loads the stored document.
+   *
+   * @throws CodedError if storage cannot be read
    */
   start(): void {
     const note = storedNote(this.#storage, policiesKey);
@@ -143,17 +144,17 @@ export class PolicyHandler implements FamilyHandler {
     this.#apply(document);
   }
 
-  /** The greatest timestamp of a change that was made or seen here, milliseconds. */
+  /** The highest timestamp of any change made or seen here, in milliseconds. */
   get timestampUsed(): number {
     return this.#hlc.time;
   }
 
-  /** Changes made here from now on are later than these. */
+  /** Advances the clock, so that later local changes supersede these rules. */
   #observe(rules: readonly StampedRule[]): void {
     for (const { time, logical } of rules) this.#hlc.observe(time, logical);
   }
 
-  /** Takes no more changes, and answers those under way with what is known of them. */
+  /** Stops accepting changes, and completes those in flight with the acknowledgements received so far. */
   stop(): void {
     this.open = false;
     this.#isStarted = false;
@@ -163,7 +164,7 @@ export class PolicyHandler implements FamilyHandler {
     }
   }
 
-  /** No change waits for anybody. */
+  /** True if no change is waiting for acknowledgements. */
   get isQuiet(): boolean {
     return this.#underway.size === 0;
   }
@@ -173,11 +174,11 @@ export class PolicyHandler implements FamilyHandler {
     this.#policies.use(document);
   }
 
-  // What it missed.
+  // Catching up at startup.
 
   /**
-   * Asks the members that are reached for what they know, and calls `done` when that is in force here. What was said while
-   * this node was away, or before it came, would else not hold for those whom it serves first.
+   * Fetches the rules of the live members, and calls `done` once they are in force here. Otherwise changes
+   * made while this node was down, or before it joined, would not apply to its first clients.
    */
   learn(done: () => void): void {
     this.#learning = { done, deadline: this.#context.now() + companyMs };
@@ -192,17 +193,18 @@ export class PolicyHandler implements FamilyHandler {
     if (!mayAsk && links.length > 0 && now < deadline) return;
     this.#learning = undefined;
     for (const link of links) if (link.live) this.#compareWith(link);
-    // A change of nothing is answered after what they show us: messages keep their order.
+    // An empty change acts as a barrier: messages are ordered, so each peer acknowledges it after sending its
+    // rules.
     this.#tellAll([], () => this.#whenStored(done));
   }
 
-  /** Calls when all that is laid is in force, or storage would not have it. */
+  /** Calls `done` once the submitted document is in force, or storage has rejected it. */
   #whenStored(done: () => void): void {
     if (this.#laid === this.#document) done();
     else this.#context.replica.note(policiesKey, this.#laid.note(), { stored: () => done() });
   }
 
-  // Changes that this node takes.
+  // Local changes.
 
   /** See `NodeApi.setPolicy`. */
   change(prefix: ByteString, policy: Policy | undefined, done: PolicyDone): void {
@@ -269,7 +271,7 @@ export class PolicyHandler implements FamilyHandler {
     });
   }
 
-  /** Why nothing can be changed now. */
+  /** Returns the error for a change that cannot be accepted now, if any. */
   #refusal(): CodedError | undefined {
     if (!this.open) return refuse('unavailable', 'this node is starting or stopping');
     if (this.#context.links.isClockDoubted(this.#context.now(), this.#context.wall())) {
@@ -277,7 +279,8 @@ export class PolicyHandler implements FamilyHandler {
     }
     const aheadMs = this.#hlc.time - timestampNow(this.#context);
     if (aheadMs > this.#context.limits.clockOffsetMaxMs) {
-      // A line from the future, told by a clock that has gone back since: another would be believed by nobody.
+      // A rule has a future timestamp, from a clock that has since gone back. Peers would reject an even
+      // later one.
       const message = `a policy known here is stamped ${Math.ceil(aheadMs)} ms ahead of this node's clock, and others would not take a later one: try again in a few seconds`;
       return refuse('clock-offset', message);
     }
@@ -336,7 +339,7 @@ export class PolicyHandler implements FamilyHandler {
     );
   }
 
-  /** Makes rules durable here, and puts them in force; `stored` is told. */
+  /** Stores rules durably and puts them in force, then calls `stored`. */
   #store(rules: readonly StampedRule[], stored: (error: CodedError | undefined) => void): void {
     this.#observe(rules);
     const laid = this.#laid.with(rules);
@@ -348,12 +351,13 @@ export class PolicyHandler implements FamilyHandler {
     this.#context.replica.note(policiesKey, laid.note(), {
       stored: (error) => {
         if (error === undefined) {
-          // It has all that is in force, as storage answers in order; and it may have forgotten what both had dropped.
+          // Storage completes in order, so this includes everything in force, except entries that both
+          // documents had dropped.
           this.#apply(laid);
         } else if (this.#laid === laid) {
           this.#laid = this.#document;
         } else {
-          // What was laid on top of it has it too, and may yet be stored.
+          // A later document includes these rules and may still be stored.
           stored(new CodedError(error.code, 'unknown', error.message));
           return;
         }
@@ -390,7 +394,7 @@ export class PolicyHandler implements FamilyHandler {
     done(undefined, { acknowledged: acknowledged.sort(), missed: missed.sort() });
   }
 
-  /** A member answers a change, or will not any more. */
+  /** Records a member's reply to a change, or that none will come. */
   #answered(id: number, member: NodeId, isStored: boolean): void {
     const underway = this.#underway.get(id);
     if (underway?.waiting.delete(member) !== true) return;
@@ -398,7 +402,7 @@ export class PolicyHandler implements FamilyHandler {
     this.#settle(id, underway);
   }
 
-  // What others tell.
+  // Peer messages.
 
   message(link: Link, type: number, id: number, reader: ByteReader): void {
     if (type === POLICY_CHANGE) this.#changeFrom(link, id, readRules(reader));
@@ -428,14 +432,16 @@ export class PolicyHandler implements FamilyHandler {
     else {
       this.#store(believed, (error) => {
         const code = error?.code ?? this.#notInForce(believed);
-        // Who changed it finds out now, and not at the next comparison, that a later line stands.
+        // Send the later rule now, so that the sender need not wait for the next digest comparison.
         if (code === 'straggler' && link.generation === generation) this.#show(link, false);
         answer(code);
       });
     }
   }
 
-  /** Why a line that came is not what this node goes by: a later one of its prefix is here, or there are too many. */
+  /**
+   * Returns why a received rule is not in force: a later one exists for its prefix, or the document is full.
+   */
   #notInForce(rules: readonly StampedRule[]): ErrorCode | undefined {
     for (const rule of rules) {
       const known = this.#laid.get(rule.prefix);
@@ -450,12 +456,15 @@ export class PolicyHandler implements FamilyHandler {
     const { isLast, wanted, digest, rules } = readPolicyRules(reader);
     if (!this.#isStarted) return;
     const believed = this.#believed(link, rules);
-    // What waits for a disk that hangs is not laid on top of itself every few seconds.
+    // If the disk hangs, do not submit the same document again every few seconds.
     if (this.#laid.with(believed) !== this.#laid) this.#store(believed, () => {});
     if (isLast && wanted && !this.#laid.hasDigest(digest)) this.#show(link, false);
   }
 
-  /** Those whose time lies not further ahead of our clock than we believe anyone: one bad clock must not win for years. */
+  /**
+   * Drops rules whose timestamp is beyond the maximum clock offset, so that one bad clock cannot win for
+   * years.
+   */
   #believed(link: Link, rules: readonly WiredRule[]): readonly WiredRule[] {
     const { limits, log, now } = this.#context;
     const timeMax = timestampNow(this.#context) + limits.clockOffsetMaxMs;
@@ -467,7 +476,11 @@ export class PolicyHandler implements FamilyHandler {
     return believed;
   }
 
-  /** Sends all rules that hang here. @param wanted asks for theirs */
+  /**
+   * Sends all local rules to a peer.
+   *
+   * @param wanted true to request the peer's rules in return
+   */
   #show(link: Link, wanted: boolean): void {
     const { digest } = this.#laid;
     const rules = this.#laid.rules();

@@ -1,19 +1,19 @@
 /**
- * Hands messages to subscribers of this node, in the order they came, and so many a turn: a flood of them must not hold up
- * everybody else. What is too much for a turn waits for the next.
+ * Delivers messages to local subscribers in arrival order, within a budget per iteration so that a flood
+ * cannot starve other clients. The excess waits for the next iteration.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { TopicKind } from '../api/pubsub.ts';
 import type { Subscriptions } from './subscriptions.ts';
 
-/** Handed over in a turn: subscriptions, each counted more for a large message. About three milliseconds. */
+/** The budget per iteration, in deliveries weighted by message size: about three milliseconds. */
 const costMax = 30_000;
-/** A message of so many bytes costs twice as much as an empty one. */
+/** A message of this size costs twice as much as an empty one. */
 const costBytes = 2048;
-/** What waits, bytes. */
+/** Maximum size of the queue. */
 const waitingBytesMax = 64 * 1024 * 1024;
-/** What a message takes beside its bytes. */
+/** Memory overhead per queued message. */
 const messageBytes = 128;
 
 interface Waiting {
@@ -39,10 +39,11 @@ export class DeliveryQueue {
   }
 
   /**
-   * Hands over a message, now or when its turn comes.
-   * @param payload read during the call only
-   * @param done told how many subscriptions it was handed to
-   * @returns false if too much waits: it is dropped
+   * Delivers a message now, or queues it.
+   *
+   * @param payload copied if the message is queued
+   * @param done receives the number of subscriptions that it was delivered to
+   * @returns false if the queue is full and the message was dropped
    */
   take(
     kind: TopicKind,
@@ -67,7 +68,7 @@ export class DeliveryQueue {
 
   #deliver(kind: TopicKind, channel: ByteString, payload: Uint8Array): number {
     const receivers = this.#subscriptions.deliver(kind, channel, payload);
-    // The budget of a turn is given back at its end.
+    // The budget is reset at the end of the iteration.
     if (this.#cost === 0 && receivers > 0) this.#wake();
     this.#cost += receivers * (1 + payload.length / costBytes);
     this.delivered += receivers;

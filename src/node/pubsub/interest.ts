@@ -1,7 +1,8 @@
 /**
- * What clients of the other nodes want, as those nodes told it: so a message goes only where it has receivers.
+ * The subscriptions that other nodes have announced, so that a message is sent only to nodes with receivers.
  *
- * Of a node that was just met, or some of whose frames were lost, it is not known: it gets every message until it has told.
+ * A peer's interest is unknown if it is new or some of its frames were lost. It then receives every message
+ * until it announces its full set.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -10,14 +11,14 @@ import type { NodeId } from '../../ports/transport.ts';
 import { type InterestKind, TOPIC_CHANNEL, TOPIC_PATTERN, type TopicKind } from '../api/pubsub.ts';
 import type { Link } from '../peers/links.ts';
 
-/** Another node, and what its clients want. */
+/** A peer and the names that its clients subscribe to. */
 export class PeerInterest {
   readonly link: Link;
   /** By kind. */
   readonly names: readonly Set<ByteString>[] = [new Set(), new Set(), new Set(), new Set()];
-  /** The number of the last change of ours that it confirmed; -1 for none since its connection was opened. */
+  /** The number of the last local change that it acknowledged; -1 if none on this connection. */
   confirmed = -1;
-  /** When it was told something of ours last, monotonic milliseconds. */
+  /** Monotonic time at which local interest was last sent to it. */
   toldAt = 0;
 
   constructor(link: Link) {
@@ -29,9 +30,9 @@ const nobody: ReadonlySet<PeerInterest> = new Set();
 
 export class Interest {
   readonly #peers: Map<NodeId, PeerInterest> = new Map();
-  /** Those who did not tell all, or of whom a frame was lost since. */
+  /** Peers that have not announced their full set, or that lost a frame since. */
   readonly unknown: Set<PeerInterest> = new Set();
-  /** Who wants a name, by kind. */
+  /** The peers interested in each name, by kind. */
   readonly #wanting: readonly Map<ByteString, Set<PeerInterest>>[] = [
     new Map(),
     new Map(),
@@ -48,7 +49,7 @@ export class Interest {
     return peer?.link === link ? peer : undefined;
   }
 
-  /** The other members are these from now on. */
+  /** Replaces the set of peers. */
   setLinks(links: Iterable<Link>): void {
     const staying = new Set<Link>(links);
     for (const [id, peer] of this.#peers) {
@@ -64,12 +65,12 @@ export class Interest {
     }
   }
 
-  /** Something that a node told was lost. */
+  /** Marks a peer's interest as unknown after frames were lost. */
   forget(peer: PeerInterest): void {
     this.unknown.add(peer);
   }
 
-  /** A node begins to tell all its clients want. */
+  /** Clears a peer's interest because it is about to announce its full set. */
   beginWhole(peer: PeerInterest): void {
     this.#clear(peer);
     this.unknown.delete(peer);
@@ -93,7 +94,7 @@ export class Interest {
     }
   }
 
-  /** How many names of a kind other nodes want, as far as they told. */
+  /** Returns the number of names of a kind that peers have announced. */
   size(kind: InterestKind): number {
     return this.#wanting[kind]!.size;
   }
@@ -102,7 +103,7 @@ export class Interest {
     return this.#wanting[kind]!.has(name);
   }
 
-  /** Who wants what is published to a channel, or may. */
+  /** Returns the peers that have, or may have, receivers for a channel. */
   ofChannel(kind: TopicKind, channel: ByteString): ReadonlySet<PeerInterest> {
     const peers = this.#wanting[kind]!.get(channel);
     const patterns = this.#wanting[TOPIC_PATTERN]!;
@@ -116,7 +117,7 @@ export class Interest {
     return all;
   }
 
-  /** Who has subscriptions to just this name, or may have. */
+  /** Returns the peers that have, or may have, subscriptions to exactly this name. */
   ofName(kind: InterestKind, name: ByteString): ReadonlySet<PeerInterest> {
     return new Set([...(this.#wanting[kind]!.get(name) ?? nobody), ...this.unknown]);
   }

@@ -1,12 +1,13 @@
 /**
- * Publish and subscribe across nodes.
+ * Publish/subscribe across nodes.
  *
- * Each node tells all others which names its clients want, once a turn and as changes. A SUBSCRIBE is answered when every
- * node that is reached has confirmed that it knows: so whoever learns of the answer may publish anywhere, and the
- * subscriber gets it. A message goes from the node it was published at straight to those with receivers, and each says
- * how many it had. Nothing is kept or repeated: what is on its way when a connection breaks is lost.
+ * Once per iteration, each node announces the changes to the set of names that its clients subscribe to. A
+ * SUBSCRIBE is answered after every live peer has acknowledged that, so a message published afterwards on any
+ * node reaches the subscriber. A message goes directly from the publishing node to those with receivers, and
+ * each replies with its count. Nothing is stored or retried: messages in flight on a broken connection are
+ * lost.
  *
- * Why interest is told, and messages are not sent to everybody: docs/internals/publish-subscribe.md.
+ * docs/internals/publish-subscribe.md explains why interest is announced instead of broadcasting messages.
  */
 
 import { BYTES_EMPTY, type ByteReader, type ByteString, type ByteWriter } from '../../base/bytes.ts';
@@ -52,28 +53,31 @@ import { DeliveryQueue } from './delivery-queue.ts';
 import { Interest, type PeerInterest } from './interest.ts';
 import { Subscriptions } from './subscriptions.ts';
 
-/** Of all subscriptions of a node, in memory: they must fit in one message. */
+/** Maximum memory for a node's subscriptions, which must fit in one message. */
 const subscriptionBytesMax = 256 * 1024 * 1024;
-/** Messages under way to other nodes: so much fits in the queues of their pipes beside everything else. */
+/**
+ * Maximum bytes of messages in flight to peers; this much fits in the connection queues alongside other
+ * traffic.
+ */
 const flightBytesMax = 32 * 1024 * 1024;
-/** A node that does not confirm what it was told is told all again after so long, milliseconds. */
+/** A peer that has not acknowledged an announcement after this time is sent the full set again. */
 const repeatMs = 500;
 
 const kinds = [TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, TOPIC_NODES] as const;
 
-/** What it needs of its node: `NodeContext` has it. */
+/** The subset of `NodeContext` that the handler uses. */
 export interface PubSubContext {
   readonly self: NodeId;
   readonly plans: { of(slot: number): Pick<Plan, 'primary'> };
   readonly links: Pick<Links, 'all' | 'writer'>;
   readonly limits: Pick<NodeLimits, 'requestsMax' | 'requestTimeoutMs'>;
-  /** Monotonic milliseconds. */
+  /** Monotonic time in milliseconds. */
   now(): number;
 }
 
-/** A question to other nodes: how many received this? */
+/** An in-flight request whose replies are receiver counts. */
 interface Flight {
-  /** Who did not answer yet. */
+  /** Peers that have not replied yet. */
   readonly waiting: Set<Link>;
   readonly bytes: number;
   readonly deadline: number;
@@ -81,9 +85,9 @@ interface Flight {
   readonly done: (receivers: number) => void;
 }
 
-/** A SUBSCRIBE that waits until others know of it. */
+/** A SUBSCRIBE that waits for the peers' acknowledgements. */
 interface Expected {
-  /** The number of the change that tells it. */
+  /** The number of the change that announces it. */
   readonly change: number;
   readonly begin: () => void;
 }
@@ -91,22 +95,22 @@ interface Expected {
 export class PubSubHandler implements FamilyHandler, PubSubApi {
   readonly family: number = FAMILY_PUBSUB;
   readonly #context: PubSubContext;
-  /** Asks for the end of this turn. */
+  /** Schedules the end of the iteration. */
   readonly #wake: () => void;
   readonly #own: Subscriptions = new Subscriptions();
   readonly #queue: DeliveryQueue;
   readonly #interest: Interest = new Interest();
-  /** Names that are wanted since the last change was told, or not any more. */
+  /** Names added or removed since the last announcement, by kind. */
   readonly #changed: readonly Set<ByteString>[] = [new Set(), new Set(), new Set(), new Set()];
-  /** The number of the change that was told last. */
+  /** The number of the last change announced. */
   #change = 0;
   #expected: Expected[] = [];
   readonly #flights: Map<number, Flight> = new Map();
   #flightBytes = 0;
   #flightId = 0;
-  /** Keys that changed in this turn and that somebody waits for, as `topicOfKey` names them. */
+  /** The `topicOfKey` names of watched keys that changed in this iteration. */
   readonly #news: Set<ByteString> = new Set();
-  /** Called when another node told what it wants, or whether it does is not known any more. */
+  /** Called after a peer has announced its interest. */
   onInterest: (() => void) | undefined = undefined;
   #published = 0;
   #forwarded = 0;
@@ -130,7 +134,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     };
   }
 
-  // What clients of this node ask.
+  // Requests from local clients.
 
   subscribe(
     kind: InterestKind,
@@ -234,19 +238,20 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     return peers.map(({ link }) => link.member.id);
   }
 
-  /** The nodes that want what other nodes tell under this name, or may. */
+  /** Returns the peers that subscribe, or may subscribe, to a node topic. */
   nodesWanting(name: ByteString): readonly Link[] {
     return [...this.#interest.ofName(TOPIC_NODES, name)].map(({ link }) => link);
   }
 
-  /** Whether anybody may wait for a change of a key: what every write asks. */
+  /** True if any node subscribes to a node topic. Every write checks this. */
   get hasNodeTopics(): boolean {
     return this.#own.size(TOPIC_NODES) > 0 || this.#interest.size(TOPIC_NODES) > 0;
   }
 
   /**
-   * A row of this replica changed: who subscribed to `topicOfKey` is told at the end of the turn, by the node where
-   * read-modify-writes of the key meet. Nobody answers, and a word may be lost. To be called only where `hasNodeTopics`.
+   * Called when a local row changes, only if `hasNodeTopics`. If this node coordinates the key's updates, it
+   * notifies the subscribers of `topicOfKey` at the end of the iteration. Notifications are not acknowledged
+   * and may be lost.
    */
   rowChanged(rowKey: RowKey): void {
     const { plans, self } = this.#context;
@@ -270,9 +275,9 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     }
   }
 
-  // What this node asks others.
+  // Requests to peers.
 
-  /** Asks nodes for a number, and gives the sum of what came; nobody waits for one that is lost. */
+  /** Requests a count from each peer and passes the sum to `done`. Unavailable peers are not waited for. */
   #ask(
     peers: ReadonlySet<PeerInterest>,
     bytes: number,
@@ -286,7 +291,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       const writer = this.#context.links.writer(link);
       if (writer === undefined) continue;
       write(writer, id);
-      // One that fell silent may get it yet.
+      // A silent peer may still receive it, but is not waited for.
       if (link.live) waiting.add(link);
     }
     if (waiting.size === 0) {
@@ -310,7 +315,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     flight.done(flight.receivers);
   }
 
-  // What this node tells others of its clients.
+  // Announcing local interest.
 
   #note(kind: InterestKind, name: ByteString): void {
     this.#changed[kind]!.add(name);
@@ -352,7 +357,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     for (const kind of kinds) for (const name of this.#own.names(kind)) yield { kind, name, isWanted: true };
   }
 
-  /** The last change that all who are reached know of. */
+  /** Returns the last change that all live peers have acknowledged. */
   #confirmed(): number {
     let least = Infinity;
     for (const { link, confirmed } of this.#interest.peers) {
@@ -369,7 +374,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     for (const { begin } of ready) begin();
   }
 
-  // What others say.
+  // Peer messages.
 
   message(link: Link, type: number, id: number, reader: ByteReader): void {
     const peer = this.#interest.of(link);
@@ -425,7 +430,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   livenessChanged(link: Link): void {
     const peer = this.#interest.of(link);
     if (link.live && peer !== undefined) {
-      // It may be another process, or have missed a change.
+      // The peer may have restarted, or missed a change.
       peer.confirmed = -1;
       this.#tellAll(peer);
     } else {
@@ -443,7 +448,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     for (const peer of this.#interest.peers) {
       if (peer.confirmed < this.#change && now - peer.toldAt >= repeatMs) this.#tellAll(peer);
     }
-    // The oldest come first, and all have the same time.
+    // The map is ordered by age, and all requests have the same timeout.
     for (const [id, flight] of this.#flights) {
       if (now < flight.deadline) break;
       this.#finish(id, flight);

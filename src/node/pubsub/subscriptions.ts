@@ -1,6 +1,4 @@
-/**
- * The subscriptions of this node's clients: who wants what, and how they are given a message.
- */
+/** The subscriptions of this node's clients, and delivery to them. */
 
 import type { ByteString } from '../../base/bytes.ts';
 import { matchesGlob } from '../../base/glob.ts';
@@ -13,23 +11,23 @@ import {
   type TopicKind,
 } from '../api/pubsub.ts';
 
-/** What a subscription costs beside its name, bytes. Estimated. */
+/** Estimated memory per subscription, excluding its name. */
 const subscriptionBytes = 128;
 
-/** A name that somebody wants, or soon will. */
+/** A name with active or pending subscriptions. */
 interface Topic {
   readonly subscribers: Set<Subscriber>;
-  /** Subscriptions that wait until other nodes know of them. */
+  /** Number of subscriptions that wait for the peers' acknowledgements. */
   expected: number;
 }
 
 export class Subscriptions {
   /** By kind. */
   readonly #topics: readonly Map<ByteString, Topic>[] = [new Map(), new Map(), new Map(), new Map()];
-  /** Memory that all subscriptions take, about. */
+  /** Estimated memory of all subscriptions. */
   bytes = 0;
 
-  /** Somebody will subscribe to a name. @returns whether nobody wanted it before */
+  /** Registers a pending subscription. Returns true if the name is new. */
   expect(kind: InterestKind, name: ByteString): boolean {
     const topics = this.#topics[kind]!;
     this.bytes += name.length + subscriptionBytes;
@@ -42,7 +40,7 @@ export class Subscriptions {
     return true;
   }
 
-  /** An expected subscription begins. */
+  /** Activates a pending subscription. */
   add(kind: InterestKind, name: ByteString, subscriber: Subscriber): void {
     const topic = this.#topics[kind]!.get(name)!;
     topic.expected--;
@@ -50,7 +48,7 @@ export class Subscriptions {
     else topic.subscribers.add(subscriber);
   }
 
-  /** @returns whether nobody wants the name any more */
+  /** Removes a subscription. Returns true if it was the last one for the name. */
   remove(kind: InterestKind, name: ByteString, subscriber: Subscriber): boolean {
     const topic = this.#topics[kind]!.get(name);
     if (topic?.subscribers.delete(subscriber) !== true) return false;
@@ -72,12 +70,12 @@ export class Subscriptions {
     return this.#topics[kind]!.size;
   }
 
-  /** How many subscribed to just this name. */
+  /** Returns the number of subscribers to exactly this name. */
   count(kind: TopicKind, name: ByteString): number {
     return this.#topics[kind]!.get(name)?.subscribers.size ?? 0;
   }
 
-  /** Gives a message to all who want it. @returns to how many subscriptions */
+  /** Delivers a message to all matching subscriptions, and returns their number. */
   deliver(kind: InterestKind, channel: ByteString, payload: Uint8Array): number {
     const topic = this.#topics[kind]!.get(channel);
     let count = topic === undefined ? 0 : hand(topic, new Message(kind, channel, channel, payload));
@@ -91,7 +89,7 @@ export class Subscriptions {
 }
 
 function hand({ subscribers }: Topic, message: Message): number {
-  // Who takes it may end, and with it its subscription.
+  // Count first, because delivery may close a subscriber and remove its subscription.
   const count = subscribers.size;
   for (const subscriber of subscribers) subscriber.take(message);
   return count;

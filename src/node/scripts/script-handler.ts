@@ -1,9 +1,9 @@
 /**
- * Scripts by their SHA-1, across nodes: what a client loaded at one node can be run at any.
+ * The cluster-wide script cache: a script loaded on one node can be run by its SHA-1 on any.
  *
- * Who is given a script to keep sends it to all others. A node that does not know one all the same (it was started
- * since, or the client only ran it) asks them, and keeps what it gets. Nothing is on disk, as in Redis: when all nodes
- * that knew a script are gone, the client is told `NOSCRIPT` and sends it again.
+ * The node that loads a script sends it to all live peers. A node that lacks a script (it started later, or
+ * the client only ran the script) requests it from its peers and caches it. As in Redis, scripts are not
+ * persisted: if no node has one, the client gets `NOSCRIPT` and sends it again.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -26,19 +26,19 @@ import type { ScriptBook } from '../shared/script-registry.ts';
 
 const noSource = new Uint8Array(0);
 
-/** What it needs of its node: `NodeContext` has it. */
+/** The subset of `NodeContext` that the handler uses. */
 export interface ScriptsNeeds {
   readonly links: Pick<Links, 'all' | 'writer'>;
   readonly limits: Pick<NodeLimits, 'requestTimeoutMs'>;
   readonly scripts: ScriptBook;
-  /** Monotonic milliseconds. */
+  /** Monotonic time in milliseconds. */
   now(): number;
 }
 
-/** A script that others were asked for. */
+/** An in-flight request to the peers for a script. */
 interface Question {
   readonly sha: string;
-  /** Who did not answer yet. */
+  /** Peers that have not replied yet. */
   readonly waiting: Set<Link>;
   readonly deadline: number;
   readonly done: (script: Script | undefined) => void;
@@ -110,7 +110,7 @@ export class ScriptHandler implements FamilyHandler, ScriptsApi {
     else throw new CodedError('protocol', 'none', `script message of unknown type ${type}`);
   }
 
-  /** Somebody answered, or is not waited for. The first that knows the script is enough. */
+  /** Records a peer's reply or failure. The first reply with the script completes the lookup. */
   #answered(id: number, link: Link): void {
     const question = this.#questions.get(id);
     if (question === undefined) return;
@@ -127,7 +127,7 @@ export class ScriptHandler implements FamilyHandler, ScriptsApi {
 
   tick(now: number): void {
     for (const [id, { deadline, done }] of this.#questions) {
-      // The oldest come first, and all have the same time.
+      // The map is ordered by age, and all lookups have the same timeout.
       if (now < deadline) break;
       this.#questions.delete(id);
       done(undefined);

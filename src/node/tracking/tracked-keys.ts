@@ -1,39 +1,40 @@
 /**
- * Which clients of this node may keep a value of which keys, in bounded memory: the oldest keys make room for new ones.
+ * The tracking table: which local clients may have cached which keys. The handler bounds its memory by
+ * evicting the oldest keys.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CachingClient } from '../api/tracking.ts';
 
-/** A client in the table. It leaves by `client` alone: its keys go when they change, or as the oldest. */
+/** A client in the table. Clearing `client` removes it; its keys stay until they change or are evicted. */
 export interface Holder {
   client: CachingClient | undefined;
 }
 
 interface TrackedKey {
   holders: Holder | Set<Holder>;
-  /** When its value expires, in spans since 1970; 0 never. */
+  /** The time bucket in which its value expires; 0 for never. */
   span: number;
 }
 
-/** What a key and each further holder take beside the name, bytes. Estimated. */
+/** Estimated memory per key and per additional holder, excluding the name. */
 const keyBytes = 160;
 const holderBytes = 40;
 
-/** Times of expiry are told apart by so many milliseconds. */
+/** Width of an expiry bucket. */
 const spanMs = 100;
 
 export class TrackedKeys {
   readonly #keys: Map<ByteString, TrackedKey> = new Map();
-  /** Meets each key once, the oldest first: a new iterator would have to pass by all that were deleted. */
+  /** A persistent iterator, oldest key first. A new one would have to skip all deleted entries. */
   #oldest: IterableIterator<ByteString> = this.#keys.keys();
-  /** Keys whose value expires, by the span in which it does. */
+  /** Keys with an expiry, by bucket. */
   readonly #expiring: Map<number, Set<ByteString>> = new Map();
-  /** Of the spans before this one nothing is left. */
+  /** All buckets before this one have been processed. */
   #span = 0;
-  /** Holders of all keys, added up. */
+  /** Total number of holders over all keys. */
   items = 0;
-  /** Memory that it takes, about. */
+  /** Estimated memory use. */
   bytes = 0;
 
   get size(): number {
@@ -55,7 +56,7 @@ export class TrackedKeys {
     this.items++;
   }
 
-  /** Takes a key out. @returns who may keep a value of it */
+  /** Removes a key and returns its holders. */
   take(key: ByteString): Iterable<Holder> {
     const known = this.#keys.get(key);
     if (known === undefined) return [];
@@ -68,7 +69,7 @@ export class TrackedKeys {
     return holders instanceof Set ? holders : [holders];
   }
 
-  /** The key that is there longest. It is to be taken out. */
+  /** Returns the oldest key, which the caller must remove. */
   oldest(): ByteString | undefined {
     let next = this.#oldest.next();
     if (next.done === true) {
@@ -78,7 +79,7 @@ export class TrackedKeys {
     return next.done === true ? undefined : next.value;
   }
 
-  /** A value of the key was read that expires at this wall time, milliseconds. */
+  /** Records that the value read for a key expires at `at`, in wall-clock milliseconds. */
   expires(key: ByteString, at: number): void {
     const known = this.#keys.get(key);
     const span = Math.max(Math.floor(at / spanMs), this.#span);
@@ -95,7 +96,7 @@ export class TrackedKeys {
     if (keys?.delete(key) === true && keys.size === 0) this.#expiring.delete(span);
   }
 
-  /** The keys whose value has expired by now. They are to be taken out. */
+  /** Returns the keys that have expired by `wall`, which the caller must remove. */
   expired(wall: number): readonly ByteString[] {
     const end = Math.floor(wall / spanMs);
     const begin = this.#span;

@@ -1,15 +1,16 @@
 /**
- * Tracking across nodes: a client that keeps what it read is told when any replica takes a newer row of the key.
+ * Invalidation for client-side caching: a client is notified when any replica stores a newer row for a key
+ * that it has read.
  *
- * Each node remembers which keys its own clients read, and lets the others know only that it wants to hear of changes. Each
- * replica tells these nodes of every row that it changes, whichever way the row came. So it does not matter which
- * replica a read asked, nor how far that lagged behind: when it catches up, it says so, in the pipe that its answer came by and
- * behind it.
+ * Each node tracks the keys that its own clients read, and only announces to its peers that it wants change
+ * notifications. Every replica notifies those nodes of every row that it changes, whatever the source. It
+ * therefore does not matter which replica served a read or how stale it was: when it catches up, its
+ * notification follows its reply on the same connection.
  *
- * What may have been missed is not looked for: a node that lost frames, a peer, or its own place in the ring tells its
- * clients to drop everything, and so does one that a peer tells of such a thing.
+ * Missed notifications are not recovered. A node that loses frames, a peer or its partitions tells its
+ * clients to drop their whole cache, and so does a node whose peer reports such an event.
  *
- * Why not otherwise: docs/internals/client-side-caching.md.
+ * See docs/internals/client-side-caching.md for the alternatives.
  */
 
 import type { ByteReader, ByteString } from '../../base/bytes.ts';
@@ -32,23 +33,23 @@ import type { Link, Links } from '../peers/links.ts';
 import type { PubSubHandler } from '../pubsub/pubsub-handler.ts';
 import { type Holder, TrackedKeys } from './tracked-keys.ts';
 
-/** What the table of keys may take, bytes, however few they are. */
+/** Maximum memory of the tracking table, regardless of the number of keys. */
 const tableBytesMax = 256 * 1024 * 1024;
-/** While a node is made whole, partition by partition, caches are dropped so often at most, milliseconds. */
+/** Minimum interval between full invalidations while a node rebuilds partition by partition. */
 const readinessPauseMs = 1000;
-/** What nodes with such clients want to hear of. */
+/** The node topic that nodes with tracking clients subscribe to. */
 const topic = 'changes';
 
-/** What it needs of its node: `NodeContext` has it. */
+/** The subset of `NodeContext` that the handler uses. */
 export interface TrackingContext {
   readonly links: Pick<Links, 'all' | 'writer'>;
   readonly replica: { readonly flushes: { readonly changes: number }; isDead(rowKey: RowKey): boolean };
   readonly readiness: { readonly changes: number };
-  /** Wall milliseconds. */
+  /** Wall-clock time in milliseconds. */
   wall(): number;
 }
 
-/** A client, and the subscription of its node to what the others tell. */
+/** A tracking client, which also acts as its node's subscription to `topic`. */
 class CachingHolder implements Holder, Subscriber {
   client: CachingClient | undefined;
   readonly prefixes: Set<ByteString> = new Set();
@@ -60,23 +61,23 @@ class CachingHolder implements Holder, Subscriber {
   take(): void {}
 }
 
-/** Of a key whose expiry is told to those who are told of its prefix. */
+/** A placeholder holder, used to track a key's expiry for clients that track its prefix. */
 const nobody: Holder = { client: undefined };
 
 export class TrackingHandler implements FamilyHandler, TrackingApi {
   readonly family: number = FAMILY_TRACKING;
   keysMax = 1_000_000;
-  /** Whether anybody is to be told of a change, here or elsewhere: what every write asks. */
+  /** True if any client, local or remote, needs change notifications. Every write checks this. */
   isWanted = false;
   readonly #context: TrackingContext;
-  /** Asks for the end of this turn. */
+  /** Schedules the end of the iteration. */
   readonly #wake: () => void;
   readonly #pubsub: PubSubHandler;
   readonly #clients: Map<CachingClient, CachingHolder> = new Map();
   readonly #keys: TrackedKeys = new TrackedKeys();
-  /** Who is told of keys by their prefix. */
+  /** The clients that track each prefix. */
   readonly #prefixes: Map<ByteString, Set<Holder>> = new Map();
-  /** The nodes that hear of every change, by the pipe in which they do. */
+  /** The peers that are notified of every change, each with the generation of its connection. */
   #told: ReadonlyMap<Link, number> = new Map();
   #flushes = 0;
   #readiness = 0;
@@ -102,7 +103,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     };
   }
 
-  // What clients of this node ask.
+  // Requests from local clients.
 
   begin(
     client: CachingClient,
@@ -124,7 +125,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
       return;
     }
     this.#pubsub.subscribe(TOPIC_NODES, [topic], holder, (error) => {
-      // It may have ended while the others were told.
+      // The client may have ended while the subscription was being announced.
       if (holder.client === undefined) this.#pubsub.unsubscribe(TOPIC_NODES, [topic], holder);
       else if (error !== undefined) this.end(client);
       done(error);
@@ -161,12 +162,15 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     }
   }
 
-  /** Whether clients of this node may keep what is read here. */
+  /** True if any local client has tracking enabled. */
   get hasClients(): boolean {
     return this.#clients.size > 0;
   }
 
-  /** What is read here passes by: who keeps it has to be told when it expires, since nobody writes anything then. */
+  /**
+   * Wraps a read's callback to record the value's expiry. Expiry writes nothing, so it would otherwise cause
+   * no invalidation.
+   */
   seen(key: ByteString, done: ReadDone): ReadDone {
     return (error, row) => {
       if (row !== undefined) this.#expires(key, rowExpireAt(row));
@@ -181,7 +185,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     };
   }
 
-  /** @param at wall time, milliseconds; 0 never */
+  /** @param at expiry in wall-clock milliseconds; 0 for never */
   #expires(key: ByteString, at: number): void {
     if (at === 0) return;
     if (this.#prefixes.size > 0) {
@@ -191,7 +195,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     this.#keys.expires(key, at);
   }
 
-  // What clients of this node are told.
+  // Invalidations for local clients.
 
   #tell(holder: Holder, key: ByteString | undefined): void {
     if (holder.client === undefined) return;
@@ -199,7 +203,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     holder.client.invalidate(key);
   }
 
-  /** Who may keep a value of the key is told. Who read it has to read it again to hear more. */
+  /** Invalidates a key for all its holders. A client must read it again to be notified again. */
   #changed(key: ByteString): void {
     for (const holder of this.#keys.take(key)) this.#tell(holder, key);
     if (this.#prefixes.size === 0) return;
@@ -209,18 +213,20 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     }
   }
 
-  /** Something may have been missed: all that is kept is to go. */
+  /** Invalidates all cached keys, because a change may have been missed. */
   #anyChanged(): void {
     if (this.#clients.size === 0) return;
     this.#keys.clear();
     for (const holder of this.#clients.values()) this.#tell(holder, undefined);
   }
 
-  // What this replica tells, and hears.
+  // Notifications between nodes.
 
   /**
-   * A row of this replica changes. To be called only where `isWanted`.
-   * @param isDeleted it is taken out of storage, where it still is: if it was dead, that is no news
+   * Called when a local row changes, only if `isWanted`.
+   *
+   * @param isDeleted true if the row is about to be removed from storage; removing a dead row needs no
+   *   notification
    */
   rowChanged(rowKey: RowKey, isDeleted: boolean): void {
     if (isDeleted && this.#context.replica.isDead(rowKey)) return;
@@ -232,20 +238,26 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     this.#changed(key);
   }
 
-  /** The storage engine dropped a row, and is not to be asked anything now. */
+  /**
+   * Called when the storage engine evicts a row. The notification is deferred, because the engine must not be
+   * reentered.
+   */
   rowEvicted(rowKey: RowKey): void {
     this.#evicted.push(rowKey);
     this.#wake();
   }
 
-  /** Of this replica any row may be another than before, or none. */
+  /** Invalidates everything, locally and on peers, because any row of this replica may have changed. */
   #tellAny(): void {
     this.#told = new Map();
     this.#look();
     this.#anyChanged();
   }
 
-  /** Finds out who wants to be told. A node that was not told of every change until now may have missed some. */
+  /**
+   * Updates the set of peers to notify. A new peer or connection may have missed changes, so it gets a full
+   * invalidation.
+   */
   #look(): void {
     const told = new Map<Link, number>();
     for (const link of this.#pubsub.nodesWanting(topic)) {
@@ -271,14 +283,14 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   }
 
   /**
-   * What reads show that are coordinated here depends on who is reached: a stand-in may know nothing of a key whose replica is
-   * away, and nothing is written when that is back.
+   * Read results depend on which replicas are live: a fallback node may lack a key whose replica is down, and
+   * nothing is written when that replica returns.
    */
   livenessChanged(): void {
     this.#tellAny();
   }
 
-  /** Who held a key may hold it no more, and would not tell of its changes. */
+  /** A former replica of a key no longer reports its changes. */
   topologyChanged(): void {
     this.#tellAny();
   }
@@ -288,7 +300,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     if (changes !== this.#readiness && now >= this.#readinessAt) {
       this.#readiness = changes;
       this.#readinessAt = now + readinessPauseMs;
-      // Others answered for this replica meanwhile, and may have known less.
+      // Other nodes served this replica's reads meanwhile, possibly with older data.
       this.#tellAny();
     }
     if (this.#clients.size === 0) return;
