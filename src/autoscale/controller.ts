@@ -232,7 +232,7 @@ function hold(code: DecisionCode, reason: string, about: string = ''): Verdict {
 
 function figuresWords(measures: readonly Measure[]): string {
   return measures
-    .map(({ name, value, ratio }) => `${valueWords(name, value)} a node (${Math.round(ratio * 100)} %)`)
+    .map(({ name, value, ratio }) => `${valueWords(name, value)} per node (${Math.round(ratio * 100)} %)`)
     .join(', ');
 }
 

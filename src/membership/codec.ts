@@ -127,5 +127,5 @@ export function readEntry(reader: ByteReader, entry: Entry): void {
 }
 
 function nonsense(what: string): CodedError {
-  return new CodedError('protocol', 'none', `gossip that makes no sense: ${what}`);
+  return new CodedError('protocol', 'none', `malformed gossip: ${what}`);
 }

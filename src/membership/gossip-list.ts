@@ -145,7 +145,7 @@ export class GossipList {
   /** Records this node's own verdict on a member, which must be worse than its current status. */
   accuse(member: number, status: Status): void {
     const entry = this.entries[member]!;
-    assert(member !== this.self && status > entry.status, 'an accusation is worse than what was said');
+    assert(member !== this.self && status > entry.status, 'an accusation worsens the status');
     entry.status = status;
     this.#spread(member);
   }

@@ -287,7 +287,7 @@ export class Membership implements GossipEvents {
 
   entryChanged(member: number, changed: number, from: number): void {
     const peer = this.#peers[member];
-    assert(peer !== undefined, 'the list tells nothing about the node itself');
+    assert(peer !== undefined, 'the list reports no changes of the local entry');
     const { status } = this.list.entries[member]!;
     const now = this.#readAt;
     if ((changed & CHANGED_STATUS) === 0) {

@@ -36,7 +36,7 @@ export class Phi {
 
   /** Silence counts from `now`, so a member is not suspected before it could have been heard. */
   constructor(options: PhiOptions, now: number) {
-    assert(options.window > 0 && options.intervalMs > 0, 'a detector has a window and a rhythm');
+    assert(options.window > 0 && options.intervalMs > 0, 'the window and the interval are positive');
     this.#options = options;
     this.#intervals = new Float64Array(options.window);
     this.#beatAt = now;
@@ -73,7 +73,7 @@ export class Phi {
    * raise phi, the current silence restarts at `now`.
    */
   adapt(options: PhiOptions, now: number): void {
-    assert(options.window === this.#options.window, 'the window stays');
+    assert(options.window === this.#options.window, 'the window does not change');
     const before = this.phi(now);
     this.#options = options;
     if (this.phi(now) > before) this.excuse(now - this.#lastAt, now);

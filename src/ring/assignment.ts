@@ -139,7 +139,7 @@ export class Assignment {
   /** Transfers a place in a partition from one member to another. */
   swap(partition: number, from: number, to: number): void {
     const place = this.placesOf(partition).indexOf(from);
-    assert(place >= 0 && !this.has(partition, to), 'a place is handed to one who is not there');
+    assert(place >= 0 && !this.has(partition, to), 'a place moves from a holder to a non-holder');
     this.#clear(partition, place);
     this.#set(partition, place, to);
   }
@@ -358,7 +358,7 @@ export class Assignment {
       if (!this.mayAdd(partition, member)) continue;
       if (best === NOBODY || this.behind(partition, member, best)) best = member;
     }
-    assert(best !== NOBODY, 'zone bounds leave somebody for each place');
+    assert(best !== NOBODY, 'the zone bounds leave a candidate for each place');
     this.add(partition, best);
   }
 

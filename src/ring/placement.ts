@@ -127,7 +127,7 @@ function frameOf(
     throw new CodedError(
       'invalid',
       'none',
-      `ring table: the cluster has ${previous.partitionCount} partitions for ever, not ${partitionCount}`,
+      `ring table: the cluster has ${previous.partitionCount} partitions, which cannot change to ${partitionCount}`,
     );
   }
   const members = sortedMembers(unsorted);

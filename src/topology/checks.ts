@@ -69,17 +69,18 @@ function portsOf({ respPort, peerPort, httpPort }: TopologyMember): number[] {
 export function checkTopology(content: TopologyContent): void {
   const { epoch, phase, members, read, other, change } = content;
   if (!Number.isInteger(epoch) || epoch < 1 || epoch > EPOCH_MAX) throw invalid('epoch out of range');
-  if (hasTwoTables(phase) !== (other !== undefined)) throw invalid('two tables while owners change');
+  if (hasTwoTables(phase) !== (other !== undefined))
+    throw invalid('copy and switch, and only these, have two tables');
   if (phase !== 'steady' && change === undefined) throw invalid('no change that is under way');
   const tables = other === undefined ? [read] : [read, other];
   for (const table of tables) {
-    if (table.epoch > epoch) throw invalid('a table of an epoch to come');
+    if (table.epoch > epoch) throw invalid('a table has a future epoch');
     if (table.partitionCount !== read.partitionCount) throw invalid('tables of two clusters');
   }
   for (const member of members) checkMember(member);
   checkEverybody(content, tables);
   if (change === undefined) return;
-  if (change.epoch > epoch) throw invalid('a change that begins later');
+  if (change.epoch > epoch) throw invalid('the change begins in a future epoch');
   for (const { id } of members) if (change.gone.includes(id)) throw invalid(`${id} is a member and gone`);
 }
 
@@ -88,22 +89,22 @@ function checkEverybody(content: TopologyContent, tables: readonly Table[]): voi
   const { phase, members, read, other, change, lost = [] } = content;
   const next = phase === 'copy' ? other! : read;
   const ids = new Set(members.map(({ id }) => id));
-  if (ids.size !== members.length || ids.size === 0) throw invalid('members, each once');
+  if (ids.size !== members.length || ids.size === 0) throw invalid('members are missing or duplicated');
   for (const member of members) {
     const named =
       ringMember(next, member.id) ?? tables.map((table) => ringMember(table, member.id)).find(Boolean);
     if (named === undefined && isExpected(content, member.id)) continue;
     if (named === undefined) throw invalid(`${member.id} is a member and owns nothing`);
     if (named.weight !== member.weight || named.zone !== member.zone) {
-      throw invalid(`${member.id} has another weight or zone as an owner`);
+      throw invalid(`${member.id} has a different weight or zone in the table`);
     }
   }
   for (const { id } of tables.flatMap((table) => table.members)) {
     if (!ids.has(id) && !change?.gone.includes(id))
-      throw invalid(`${id} owns, and is neither a member nor gone`);
+      throw invalid(`${id} is in a table, and is neither a member nor gone`);
   }
   if ((phase === 'steady' || phase === 'switch') && lost.length > 0)
-    throw invalid('members that could come back, after the copying');
+    throw invalid('lost members are listed outside enrol and copy');
   if (phase === 'enrol' && change?.kind === 'replace' && lost.length !== 1)
     throw invalid('one who comes for another, and nobody who is gone');
   for (const { id } of lost) {

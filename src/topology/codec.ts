@@ -212,5 +212,5 @@ function checkSorted(members: readonly TopologyMember[]): void {
 }
 
 function malformed(what: string): CodedError {
-  return new CodedError('protocol', 'none', `not a topology: its ${what} makes no sense`);
+  return new CodedError('protocol', 'none', `not a topology: invalid ${what}`);
 }

@@ -88,7 +88,7 @@ export class Topology {
 
   constructor(content: TopologyContent) {
     const { epoch, phase, members, read, other, change, lost } = content;
-    assert(hasTwoTables(phase) === (other !== undefined), 'two tables while owners change');
+    assert(hasTwoTables(phase) === (other !== undefined), 'copy and switch, and only these, have two tables');
     this.epoch = epoch;
     this.phase = phase;
     this.members = Object.freeze(members.toSorted((a, b) => (a.id < b.id ? -1 : 1)));

@@ -18,11 +18,11 @@ export const HORIZON = 53;
 
 /** The reasons for which a replica refuses to raise its fence. */
 export const FENCE_REFUSALS: readonly string[] = [
-  'its clock says that the time lies too close to now',
-  'it lost data and is not whole yet',
-  'it is no replica of the partition',
-  'its storage does not take it',
-  'a strict write from before waits to be finished',
+  'the time is too recent by its clock',
+  'it lost data and is still rebuilding',
+  'it is not a replica of the partition',
+  'its storage rejected the write',
+  'an earlier linearizable write is unfinished',
 ];
 
 export function writeFence(writer: ByteWriter, id: number, partition: number, time: number): void {

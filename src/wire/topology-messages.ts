@@ -96,7 +96,7 @@ export function readAnswer(type: number, reader: ByteReader): WiredAnswer {
 
 function readVote(reader: ByteReader): Vote | undefined {
   const voted = reader.u8();
-  if (voted > 1) throw new CodedError('protocol', 'none', 'neither a vote nor none');
+  if (voted > 1) throw new CodedError('protocol', 'none', 'invalid vote flag in a promise');
   if (voted === 0) return undefined;
   const ballot = readBallot(reader);
   return { ballot, value: readValue(reader) };

@@ -114,8 +114,8 @@ export function signNode(
   publicKey: string,
   days: number = nodeDays,
 ): string {
-  const [own, ...others] = certificatesIn(authority.cert, 'the file of the authority') as [X509Certificate];
-  const signer = privateKeyIn(authority.key, 'the key file of the authority');
+  const [own, ...others] = certificatesIn(authority.cert, 'the CA file') as [X509Certificate];
+  const signer = privateKeyIn(authority.key, 'the CA key file');
   const earliest = pathOf(own, others).reduce((a, b) => (expiryOf(b) < expiryOf(a) ? b : a));
   if (expiryOf(earliest) <= Date.now()) {
     throw new Error(
@@ -154,8 +154,7 @@ interface Wish {
 
 function certificateOf({ issuer, subject, publicKey, until, extensions }: Wish, signer: KeyObject): string {
   const [algorithm, hash] = signatures[signer.asymmetricKeyType ?? ''] ?? [];
-  if (algorithm === undefined)
-    throw new Error(`a key of the kind ${signer.asymmetricKeyType} cannot sign here`);
+  if (algorithm === undefined) throw new Error(`unsupported CA key type: ${signer.asymmetricKeyType}`);
   const signature = new AlgorithmIdentifier({
     algorithm,
     ...(signer.asymmetricKeyType === 'rsa' ? { parameters: null } : {}),

@@ -82,7 +82,7 @@ export class TrialLinks implements Transport {
     queues.set(peer, queue);
     queue.frames.push({ frame: frame.slice(), cameAt: performance.now() });
     queue.bytes += frame.length;
-    if (queue.bytes > heldBytesMax) this.#inner.reset(peer, 'cut off for too long');
+    if (queue.bytes > heldBytesMax) this.#inner.reset(peer, 'the injected fault queued too many frames');
     return true;
   }
 

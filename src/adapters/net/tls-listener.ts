@@ -70,7 +70,7 @@ export class TlsDoor {
   /** Rejects with a RESP error. The HTTP server does its own rejecting, per request. */
   #refuse(socket: Socket): void {
     socket.on('error', () => {});
-    socket.write('-ERR this node takes clients of other machines by TLS only: connect with rediss://\r\n');
+    socket.write('-ERR this node requires TLS for remote clients: connect with rediss://\r\n');
     socket.destroySoon();
   }
 }

@@ -281,11 +281,11 @@ export class PolicyHandler implements FamilyHandler {
     if (aheadMs > this.#context.limits.clockOffsetMaxMs) {
       // A rule has a future timestamp, from a clock that has since gone back. Peers would reject an even
       // later one.
-      const message = `a policy known here is stamped ${Math.ceil(aheadMs)} ms ahead of this node's clock, and others would not take a later one: try again in a few seconds`;
+      const message = `a policy's timestamp is ${Math.ceil(aheadMs)} ms ahead of this node's clock, and other nodes would reject a later one: try again in a few seconds`;
       return refuse('clock-offset', message);
     }
     if (this.#underway.size + this.#storing >= changesMax) {
-      return refuse('overloaded', `${changesMax} changes of policies are under way at this node`);
+      return refuse('overloaded', `${changesMax} policy changes are already in progress on this node`);
     }
     return undefined;
   }
@@ -297,7 +297,7 @@ export class PolicyHandler implements FamilyHandler {
     if (bytes > notesBytesMax) {
       return refuse(
         'invalid',
-        `${bytes} bytes would have to be known to all nodes, and the limit is ${notesBytesMax}`,
+        `the cluster metadata would take ${bytes} bytes, and the limit is ${notesBytesMax}`,
       );
     }
     const added = [...notes.keys()]
@@ -310,7 +310,7 @@ export class PolicyHandler implements FamilyHandler {
       return refuse('invalid', `the limit is ${JOINED_NOTES_MAX} users, some that were deleted included`);
     }
     if (size - joinedCount + added.length <= POLICY_RULES_MAX) return undefined;
-    return refuse('invalid', `the limit is ${POLICY_RULES_MAX} lines, policies included`);
+    return refuse('invalid', `the limit is ${POLICY_RULES_MAX} cluster metadata entries, policies included`);
   }
 
   #refusalOfPolicy(prefix: ByteString, policy: Policy | undefined): CodedError | undefined {
@@ -322,9 +322,8 @@ export class PolicyHandler implements FamilyHandler {
     const known = this.#laid.get(prefix);
     if (policy === undefined) {
       if (known?.policy !== undefined) return undefined;
-      const why =
-        'only such a one can be unset, and DURE.POLICY LIST or dure policy list shows which there are';
-      return refuse('invalid', `no policy of this prefix was set at run time: ${why}`);
+      const why = 'only run-time policies can be unset; DURE.POLICY LIST or dure policy list shows them';
+      return refuse('invalid', `no policy was set at run time for this prefix: ${why}`);
     }
     try {
       checkPolicy(policy, this.#context.topology.read.replicaCount);

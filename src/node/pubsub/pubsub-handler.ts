@@ -463,5 +463,5 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
 }
 
 function overloaded(): CodedError {
-  return new CodedError('overloaded', 'none', 'as many messages are under way at this node as it allows');
+  return new CodedError('overloaded', 'none', 'too many published messages are in flight on this node');
 }

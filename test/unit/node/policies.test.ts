@@ -216,13 +216,16 @@ describe('policies set at run time', () => {
     const cluster = new PumpedCluster({ rules: [{ prefix: 'config:', policy: fast }] });
     assert.match(refusal(cluster, 'a', { ...fast, w: 4 }).message, /W=4 is impossible with N=3/);
     assert.match(refusal(cluster, 'a', { ...fast, r: 4 }).message, /R=4 is impossible/);
-    assert.match(refusal(cluster, 'a', undefined).message, /only such a one can be unset.*DURE\.POLICY LIST/);
-    assert.match(refusal(cluster, 'config:', undefined).message, /only such a one can be unset/);
+    assert.match(
+      refusal(cluster, 'a', undefined).message,
+      /only run-time policies can be unset.*DURE\.POLICY LIST/,
+    );
+    assert.match(refusal(cluster, 'config:', undefined).message, /only run-time policies can be unset/);
     const long = 'x'.repeat(POLICY_PREFIX_MAX + 1);
     assert.match(refusal(cluster, long, fast).message, /257 bytes and the limit is 256/);
     change(cluster, 'n1', 'a', fast);
     change(cluster, 'n1', 'a', undefined);
-    assert.match(refusal(cluster, 'a', undefined).message, /only such a one can be unset/);
+    assert.match(refusal(cluster, 'a', undefined).message, /only run-time policies can be unset/);
     everywhere(cluster, 'a', fallback);
     cluster.finish();
   });
