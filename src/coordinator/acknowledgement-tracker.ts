@@ -1,7 +1,7 @@
 /**
- * The state of a quorum write, as a value: who was sent the row, who holds it, who stands in for whom, and with that
- * the bits of the core. When another epoch comes into force a new one is made from the old one:
- * that somebody holds the row is true under any epoch.
+ * Tracks a quorum write by node: which nodes were sent the row, which have stored it, and which fallback node
+ * substitutes for which replica. `WriteCore` counts the quorum. On a new epoch, a new tracker inherits from
+ * the old one, because an acknowledgement stays true in any epoch.
  */
 
 import type { NodeId } from '../ports/transport.ts';
@@ -13,33 +13,33 @@ import { WriteCore } from './write-core.ts';
 export class AcknowledgementTracker extends WriteCore {
   readonly plan: Plan;
   readonly #waiting: NodeId[] = [];
-  /** Owners that answered that they hold the row, a bit each in the order of the targets. */
+  /** The replicas that have acknowledged, one bit each in the order of `Plan.targets`. */
   #storedBits = 0;
-  /** Stand-ins that did. */
+  /** The fallback nodes that have acknowledged. */
   #standInsStored: NodeId[] | undefined = undefined;
-  /** Stand-ins that were asked, and the owner each stands in for. */
+  /** Maps each fallback node in use to the replica that it substitutes for. */
   #standIns: Map<NodeId, NodeId> | undefined = undefined;
   #nextStandIn = 0;
-  /** Members that were started anew and get the row again as soon as they can be reached; they are waited for. */
+  /** Restarted members that are sent the row again once they are reachable. The write waits for them. */
   #again: NodeId[] | undefined = undefined;
-  /** Owners that missed the row, and nobody stands in for. */
+  /** Replicas that missed the row and have no fallback node. */
   lacking: NodeId[] | undefined = undefined;
 
   /**
-   * @param needed acknowledgements of the list that reads ask
-   * @param neededOther the same of the second list, if there is one
+   * @param needed the acknowledgements required from the replica set that serves reads
+   * @param neededOther those required from the second replica set, if there is one
    */
   constructor(plan: Plan, needed: number, neededOther: number) {
     super(plan, needed, neededOther);
     this.plan = plan;
   }
 
-  /** The bit of the owner that somebody answers for. */
+  /** Returns the bit of the replica for which `peer`'s acknowledgement counts. */
   bitOf(peer: NodeId): number {
     return bitOf(this.plan, this.targetOf(peer));
   }
 
-  /** The row went to an owner, or to a stand-in entered before. */
+  /** Records that the row was sent to a replica, or to a fallback node that has been assigned. */
   sent(peer: NodeId): void {
     this.#waiting.push(peer);
   }
@@ -48,7 +48,7 @@ export class AcknowledgementTracker extends WriteCore {
     return this.#waiting;
   }
 
-  /** Somebody answered, or will not: false if nobody waits for that. */
+  /** Stops waiting for a peer that has replied or never will. Returns false if it was not awaited. */
   heard(peer: NodeId): boolean {
     const at = this.#waiting.indexOf(peer);
     if (at < 0) return false;
@@ -56,7 +56,7 @@ export class AcknowledgementTracker extends WriteCore {
     return true;
   }
 
-  /** Somebody else than this node holds the row. */
+  /** Records a remote node's acknowledgement. */
   storedBy(peer: NodeId): WriteState {
     const bit = bitOf(this.plan, peer);
     if (bit === 0) return this.storedByStandIn(peer);
@@ -64,7 +64,10 @@ export class AcknowledgementTracker extends WriteCore {
     return this.acknowledge(bit);
   }
 
-  /** A stand-in, this node perhaps, keeps the row. One that stands in for nobody counts for nobody. */
+  /**
+   * Records the acknowledgement of a fallback node, possibly this node. It is ignored if the node substitutes
+   * for no replica.
+   */
   storedByStandIn(peer: NodeId): WriteState {
     if (!this.isStandIn(peer)) return this.state;
     this.#standInsStored ??= [];
@@ -72,7 +75,10 @@ export class AcknowledgementTracker extends WriteCore {
     return this.acknowledge(this.bitOf(peer));
   }
 
-  /** Somebody was started anew: takes back what it said, and waits for it again. False if it said nothing. */
+  /**
+   * Retracts the acknowledgement of a restarted peer, and waits for it again. Returns false if it had not
+   * acknowledged.
+   */
   reborn(peer: NodeId): boolean {
     if (this.holds(peer)) this.#storedBits &= ~bitOf(this.plan, peer);
     else {
@@ -87,7 +93,7 @@ export class AcknowledgementTracker extends WriteCore {
     return true;
   }
 
-  /** Whether the row goes out again to somebody who can be reached now. Once. */
+  /** Returns true, once, if the row must be resent to a peer that has become reachable. */
   takeAgain(peer: NodeId): boolean {
     const at = this.#again?.indexOf(peer) ?? -1;
     if (at < 0) return false;
@@ -95,12 +101,12 @@ export class AcknowledgementTracker extends WriteCore {
     return this.#waiting.includes(peer);
   }
 
-  /** Whether an owner but this node answered that it holds the row. */
+  /** Returns true if a remote replica has acknowledged the row. */
   holds(peer: NodeId): boolean {
     return (this.#storedBits & bitOf(this.plan, peer)) !== 0;
   }
 
-  /** Whom somebody answers for: itself, or whom it stands in for. */
+  /** Returns the replica that `peer` substitutes for, or `peer` itself. */
   targetOf(peer: NodeId): NodeId {
     return this.#standIns?.get(peer) ?? peer;
   }
@@ -109,7 +115,7 @@ export class AcknowledgementTracker extends WriteCore {
     return this.#standIns?.has(peer) ?? false;
   }
 
-  /** The next of the plan's stand-ins that was not asked yet. */
+  /** Returns the plan's next unused fallback node. */
   nextStandIn(): NodeId | undefined {
     const { standIns } = this.plan;
     while (this.#nextStandIn < standIns.length) {
@@ -119,20 +125,20 @@ export class AcknowledgementTracker extends WriteCore {
     return undefined;
   }
 
-  /** Somebody is asked to keep the row for an owner, whose bit is not lost while that is so. */
+  /** Assigns a fallback node to a replica. The replica's bit can then still be acknowledged. */
   standsIn(peer: NodeId, target: NodeId): void {
     this.#standIns ??= new Map();
     this.#standIns.set(peer, target);
   }
 
-  // From one epoch to the next.
+  // Epoch changes.
 
-  /** Whether a stand-in that did not answer yet is an owner by `plan`: its answer could be taken for the wrong one. */
+  /** Returns true if an awaited fallback node is a replica under `plan`, which makes its reply ambiguous. */
   isConfusedBy(plan: Plan): boolean {
     return this.#waiting.some((peer) => this.isStandIn(peer) && plan.targets.includes(peer));
   }
 
-  /** Whether the row may lie, or come to lie, somewhere that counts for nobody by `plan`. */
+  /** Returns true if the row is, or may later be, stored on a node that does not count under `plan`. */
   leavesBehind({ targets }: Plan): boolean {
     const isLeft = (peer: NodeId): boolean => !targets.includes(this.targetOf(peer));
     if (this.#waiting.some(isLeft) || (this.#standInsStored?.some(isLeft) ?? false)) return true;
@@ -140,9 +146,9 @@ export class AcknowledgementTracker extends WriteCore {
   }
 
   /**
-   * Takes over from the former state what is known of an owner, this node excepted: that it holds the row, or was
-   * sent it, or that somebody stands in for it. False if nothing is, and the row is to be sent.
-   * @param isAnew answers to what was sent are not waited for
+   * Copies the state of a remote replica from the previous tracker: acknowledged, awaited, or covered by a
+   * fallback node. Returns false if there is none, in which case the row must be sent.
+   * @param dropOutstanding true if replies to earlier messages are no longer awaited
    */
   takeOver(target: NodeId, before: AcknowledgementTracker, isAnew: boolean): boolean {
     if (before.holds(target)) {

@@ -1,11 +1,11 @@
 /**
- * Hedging: ask one more replica when the first is slower than it usually is ("The Tail at Scale",
- * Dean and Barroso 2013), within a budget, so that a slow cluster is not asked even more.
+ * Hedged requests: ask one more replica when the first is slower than usual ("The Tail at Scale", Dean and
+ * Barroso 2013). A budget keeps hedging from overloading a cluster that is already slow.
  */
 
 /**
- * A running estimate of the 95th percentile of a stream of times, in constant space (frugal
- * streaming, Ma, Muthukrishnan and Sandler 2013, with a step that follows the estimate).
+ * A running estimate of the p95 latency in constant space: frugal streaming (Ma, Muthukrishnan and Sandler
+ * 2013), with a step proportional to the estimate.
  */
 export class ReplyTime {
   /** Milliseconds; 0 before the first sample. */
@@ -25,12 +25,12 @@ export class ReplyTime {
 const balanceMax = 100;
 const delayMinMs = 2;
 
-/** Tokens for extra requests: each read earns a share of one, each hedge spends one. */
+/** A token bucket for hedges: each read earns a fraction of a token, and each hedge spends one. */
 export class HedgeBudget {
   readonly #share: number;
   #balance = 1;
 
-  /** @param share extra requests as a share of reads, 0 to 1; 0 switches hedging off. */
+  /** @param share the allowed ratio of hedges to reads, from 0 (disabled) to 1 */
   constructor(share: number) {
     this.#share = share;
   }
@@ -46,7 +46,7 @@ export class HedgeBudget {
   }
 }
 
-/** How long to wait for a peer before asking another, milliseconds. */
+/** Returns how long to wait for a peer before hedging, in milliseconds. */
 export function hedgeDelayMs(p95Ms: number): number {
   return Math.max(delayMinMs, p95Ms);
 }

@@ -1,24 +1,24 @@
 /**
- * Joined notes: notes of the policy document of which no change is lost to another made at the same time.
+ * A multi-value register (a CRDT) for cluster metadata in the policy document that must not lose concurrent
+ * changes.
  *
- * Of a policy the later change wins. For what a user may do that is wrong: a grant that was said a moment later on the
- * other side of a cut network would give back what was taken away. So such a note holds all versions that were written
- * without knowledge of each other, and whoever reads it decides what they come to together. The next change takes the
- * place of those that it has seen.
+ * Policies are last-write-wins. That is wrong for a user's permissions: a slightly later grant on the other
+ * side of a network partition would undo a revocation. So a register keeps all concurrent versions, and the
+ * reader combines them. A write replaces the versions that it has observed.
  *
- * Each version is known by the reading of the clock at which it was written, and by the node; and each node's last
- * version that this note ever held is remembered (a version vector). So a version that another copy lacks is new there,
- * or was replaced.
+ * A version is identified by its HLC time and node. The register also keeps a version vector: the latest
+ * version it has ever held from each node. That shows whether a version missing from another copy is new to
+ * that copy or was replaced there.
  *
  * ```
- * note      u16 count, then each node that wrote: text node, u48 time, u16 logical of its last version;
- *           u16 count, then each version that stands: text node, u48 time, u16 logical, blob
+ * u16 count, then per writing node:    text node, u48 time, u16 logical of its latest version
+ * u16 count, then per current version: text node, u48 time, u16 logical, blob
  * ```
  */
 
 import { ByteReader, type ByteString, ByteWriter } from '../base/bytes.ts';
 
-/** When something was written, and where. */
+/** When and on which node a version was written. */
 export interface NoteStamp {
   readonly time: number;
   readonly logical: number;
@@ -31,7 +31,7 @@ interface Version extends NoteStamp {
 
 interface Joined {
   readonly last: ReadonlyMap<ByteString, NoteStamp>;
-  /** By their time. */
+  /** Oldest first. */
   readonly versions: readonly Version[];
 }
 
@@ -67,7 +67,7 @@ function decode(note: Uint8Array | undefined): Joined {
   return { last, versions };
 }
 
-/** The same bytes for the same versions. */
+/** The encoding is canonical: equal registers yield equal bytes. */
 function encode({ last, versions }: Joined): Uint8Array {
   const writer = new ByteWriter(64);
   writer.u16(last.size);
@@ -81,12 +81,18 @@ function encode({ last, versions }: Joined): Uint8Array {
   return writer.take();
 }
 
-/** The versions that stand, the first written first. @throws CodedError `protocol` */
+/**
+ * Returns the current versions, oldest first.
+ * @throws CodedError `protocol`
+ */
 export function versionsOf(note: Uint8Array | undefined): readonly Uint8Array[] {
   return decode(note).versions.map(({ content }) => content);
 }
 
-/** The note with a version that takes the place of all that stand. @param stamp above all those of its node */
+/**
+ * Returns the register with all current versions replaced by `content`. The timestamp must exceed all earlier
+ * ones of its node.
+ */
 export function replacedNote(
   note: Uint8Array | undefined,
   content: Uint8Array,
@@ -98,7 +104,7 @@ export function replacedNote(
   return encode({ last, versions: [{ ...stamp, content }] });
 }
 
-/** What two copies come to together: the least that has all that either has (commutative, associative, idempotent). */
+/** Merges two copies into their least upper bound. Commutative, associative and idempotent. */
 export function joinedNote(a: Uint8Array, b: Uint8Array): Uint8Array {
   const [one, two] = [decode(a), decode(b)];
   const last = new Map(one.last);
@@ -109,7 +115,10 @@ export function joinedNote(a: Uint8Array, b: Uint8Array): Uint8Array {
   return encode({ last, versions: [...standing(one, two), ...standing(two, one, true)] });
 }
 
-/** Versions of one copy that the other has too, or never heard of. @param isOnlyOwn leaves out those that both have */
+/**
+ * Returns the versions of `one` that `two` also holds or has never seen.
+ * @param excludeShared omit the versions that both hold
+ */
 function standing(one: Joined, two: Joined, isOnlyOwn = false): readonly Version[] {
   return one.versions.filter((version) => {
     const known = two.last.get(version.node);

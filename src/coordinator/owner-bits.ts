@@ -1,6 +1,6 @@
 /**
- * Which owners of a partition said something, counted in each list of owners: while a change moves the partition there are
- * two, and a quorum is one of both (`plan.ts`).
+ * A bit set of a partition's replicas, for counting votes and replies. During rebalancing a partition has two
+ * replica sets, and a joint quorum needs a quorum of each (`plan.ts`).
  */
 
 import type { NodeId } from '../ports/transport.ts';
@@ -18,26 +18,27 @@ export class OwnerBits {
     return (this.#bits & bitOf(this.#plan, id)) !== 0;
   }
 
-  /** One that is no owner counts for nothing. */
+  /** Ignores nodes that are not replicas. */
   add(id: NodeId): void {
     this.#bits |= bitOf(this.#plan, id);
   }
 
-  /** Says whether it was there. */
+  /** Returns true if the node was in the set. */
   delete(id: NodeId): boolean {
     const bit = bitOf(this.#plan, id) & this.#bits;
     this.#bits &= ~bit;
     return bit !== 0;
   }
 
-  /** How many are there, in the list that has fewer. */
+  /** The smaller of the counts in the two replica sets. */
   get least(): number {
     return leastOf(this.#bits, this.#plan);
   }
 
   /**
-   * Whether there is a majority, and at least so many, of the owners that reads ask; of a second list too, if `ofBoth`.
-   * @param more those that may yet come
+   * Returns true if the set contains a majority, and at least `least`, of the replicas that serve reads; with
+   * `joint`, also of the second replica set.
+   * @param more further replicas to count, such as those whose reply is outstanding
    */
   isQuorum(least: number, ofBoth: boolean, more?: OwnerBits): boolean {
     const { readMask, otherMask } = this.#plan;
@@ -53,13 +54,13 @@ function isEnough(bits: number, list: number, least: number): boolean {
   );
 }
 
-/** The bit of an owner; 0 for anybody else. */
+/** Returns the bit of a replica, or 0 for any other node. */
 export function bitOf({ targets }: Plan, id: NodeId): number {
   const at = targets.indexOf(id);
   return at < 0 ? 0 : 1 << at;
 }
 
-/** How many of the bits are set in the list that has fewer. */
+/** Counts the bits in each replica set, and returns the smaller count. */
 export function leastOf(bits: number, { readMask, otherMask }: JointLists): number {
   const read = countOf(bits & readMask);
   return otherMask === 0 ? read : Math.min(read, countOf(bits & otherMask));

@@ -1,68 +1,70 @@
 /**
- * Plans: who takes part in a request for a partition, as this node sees the cluster now.
+ * A plan lists the nodes that take part in a request for a partition, according to this node's current view
+ * of the cluster.
  *
- * A plan is an immutable snapshot, stamped with the topology epoch and shared by all requests for the
- * partition until a member's liveness or the table changes; then all are made anew.
+ * Plans are immutable and carry their topology epoch. All requests for a partition share one, until a change
+ * of liveness or topology invalidates all plans.
  *
- * While a change moves the partition there are two lists of owners (docs/internals/topology.md). Reads ask the
- * one; what is written must reach W of the one and W of the other, where a node on both counts for both. So a
- * plan has the owners of both in one row, `targets`, and says by a bit each who is on which list.
+ * During rebalancing a partition has two replica sets (docs/internals/topology.md). Reads use one of them. A
+ * write must reach W replicas of each, and a node in both counts for both. So a plan holds their union,
+ * `targets`, and a bit mask for each set.
  */
 
 import type { NodeId } from '../ports/transport.ts';
 import type { Topology } from '../topology/topology.ts';
 
-/** Which of the targets of a write are on which list. */
+/** Which targets of a write belong to which replica set. */
 export interface JointLists {
-  /** A bit for each target that reads ask, the first target the lowest. */
+  /** One bit for each target that serves reads. The first target is the lowest bit. */
   readonly readMask: number;
-  /** The same for the second list; 0 while no change moves the partition. */
+  /** The mask of the second replica set; 0 unless the partition is being rebalanced. */
   readonly otherMask: number;
-  /** How long the second list is; 0 while no change moves the partition. */
+  /** The size of the second replica set; 0 unless the partition is being rebalanced. */
   readonly otherLength: number;
 }
 
 export interface Plan extends JointLists {
   readonly epoch: number;
-  /** The replicas that reads ask, in ring order: N, or all members where there are fewer. */
+  /** The replicas that serve reads, in ring order: N, or all members if there are fewer. */
   readonly replicas: readonly NodeId[];
-  /** Owners by the second list alone; none while no change moves the partition. */
+  /** Nodes that are only in the second replica set; empty unless the partition is being rebalanced. */
   readonly others: readonly NodeId[];
-  /** Whom writes are sent: `replicas`, then `others`. */
+  /** The recipients of writes: `replicas`, then `others`. */
   readonly targets: readonly NodeId[];
-  /** Whether this node is one of `replicas`, and so may coordinate. */
+  /** True if this node is in `replicas`, and so may coordinate. */
   readonly selfIsReplica: boolean;
-  /** Whether this node is one of `targets`, and so holds rows of its own. */
+  /** True if this node is in `targets`, and so stores the partition's rows. */
   readonly selfIsTarget: boolean;
   /**
-   * Live replicas but this node, nearest (own zone) first, then those on both lists, then in ring order.
+   * The live remote replicas, by preference: same zone first, then members of both replica sets, then ring
+   * order.
    */
   readonly remotesLive: readonly NodeId[];
-  /** Replicas but this node that are believed dead, or gone for good. */
+  /** The remote replicas that are considered dead or have been removed. */
   readonly remotesDead: readonly NodeId[];
-  /** The same as `remotesLive` for `others`. */
+  /** Like `remotesLive`, for `others`. */
   readonly othersLive: readonly NodeId[];
-  /** How many of the second list are live, this node included. */
+  /** The number of live nodes in the second replica set, including this node. */
   readonly otherLiveCount: number;
   /**
-   * Nodes that may stand in for the dead replicas under a sloppy policy: live, on neither list, about to
-   * stay, this node included if it is such a one; in the order a clockwise walk of the ring meets them.
+   * The nodes that may substitute for dead replicas in a sloppy quorum, in clockwise ring order: live, in
+   * neither replica set, and not being decommissioned. May include this node.
    */
   readonly standIns: readonly NodeId[];
-  /** First live replica in ring order: where read-modify-writes are serialised. */
+  /** The first live replica in ring order, which serializes read-modify-write operations. */
   readonly primary: NodeId | undefined;
 }
 
-/** Who is alive, and where. */
+/** The liveness and zone of each member. */
 export interface Liveness {
   isLive(id: NodeId): boolean;
   zoneOf(id: NodeId): string;
 }
 
 /**
- * How many nodes can take part now, at most N: this node as a replica, the live replicas, and under a
- * sloppy policy stand-ins for those that are missing.
- * @param selfCounts whether this node is a replica whose word counts
+ * Returns the number of nodes that can take part now, at most N: this node, the live remote replicas and, for
+ * a sloppy quorum, fallback nodes.
+ * @param selfCounts true if this node is a replica that may answer
  */
 export function reachableNodes(
   plan: Plan,
@@ -73,18 +75,21 @@ export function reachableNodes(
   return sloppy ? Math.min(plan.replicas.length, live + plan.standIns.length) : live;
 }
 
-/** The same for the second list of a partition that moves. */
+/** Like `reachableNodes`, for the second replica set. */
 export function reachableOthers(plan: Plan, sloppy: boolean): number {
   const { otherLiveCount, otherLength, standIns } = plan;
   return sloppy ? Math.min(otherLength, otherLiveCount + standIns.length) : otherLiveCount;
 }
 
-/** The second list of a partition that moves; empty for one that does not. */
+/** Returns the second replica set, which is empty unless the partition is being rebalanced. */
 export function secondListOf({ targets, otherMask }: Plan): readonly NodeId[] {
   return targets.filter((_, at) => (otherMask & (1 << at)) !== 0);
 }
 
-/** Whether two plans have the same lists, so that what was counted by the one counts by the other. */
+/**
+ * Returns true if two plans have the same replica sets, so that replies counted under one are valid under the
+ * other.
+ */
 export function hasSameLists(a: Plan, b: Plan): boolean {
   if (a === b) return true;
   if (a.readMask !== b.readMask || a.otherMask !== b.otherMask) return false;
@@ -98,9 +103,9 @@ export class PlanBook {
   readonly #liveness: Liveness;
   #topology: Topology;
   #plans: (Plan | undefined)[] = [];
-  /** Partitions with equal plans share one: the few of a small cluster stay in the processor's cache. */
+  /** Interns equal plans, so that the few plans of a small cluster stay in the CPU cache. */
   readonly #distinct: Map<string, Plan> = new Map();
-  /** How often all plans were made anew. */
+  /** The number of invalidations so far. */
   changes = 0;
 
   constructor(self: NodeId, topology: Topology, liveness: Liveness) {
@@ -109,7 +114,7 @@ export class PlanBook {
     this.#liveness = liveness;
   }
 
-  /** The plan of the partition a slot lies in. */
+  /** Returns the plan of the slot's partition. */
   of(slot: number): Plan {
     const partition = this.#topology.read.partitionOfSlot(slot);
     const known = this.#plans[partition];
@@ -122,14 +127,14 @@ export class PlanBook {
     return plan;
   }
 
-  /** Forgets all plans: liveness changed. */
+  /** Discards all plans. Call this when liveness changes. */
   invalidate(): void {
     this.#plans = [];
     this.#distinct.clear();
     this.changes++;
   }
 
-  /** Another epoch is in force. */
+  /** Switches to a new epoch. */
   setTopology(topology: Topology): void {
     this.#topology = topology;
     this.invalidate();
@@ -138,7 +143,7 @@ export class PlanBook {
   #make(partition: number, slot: number): Plan {
     const topology = this.#topology;
     const { phase, read, other } = topology;
-    // A copy: that of the table is frozen, and V8 is slow with such arrays.
+    // Copied because the table's array is frozen, and V8 is slow with frozen arrays.
     const replicas = [...read.preferenceListOfPartition(partition)];
     const isMoving = other !== undefined && topology.isMoving(partition);
     const second = isMoving ? other!.preferenceListOfPartition(partition) : noNodes;
@@ -147,7 +152,7 @@ export class PlanBook {
     const maskOf = (list: readonly NodeId[]): number =>
       targets.reduce((mask, id, at) => (list.includes(id) ? mask | (1 << at) : mask), 0);
     const remotes = replicas.filter((id) => id !== this.#self);
-    // Nobody stands in who is about to go: what it keeps for others would have to move once more.
+    // A node that is being decommissioned is no fallback node: its hints would have to move again.
     const { change } = topology;
     const leaving = phase !== 'steady' && change?.kind === 'leave' ? change.nodes : noNodes;
     const maySubstitute = (id: NodeId): boolean =>
@@ -171,12 +176,15 @@ export class PlanBook {
     };
   }
 
-  /** Whether a node is there: not one that is gone for good, though a list may still name it. */
+  /** Returns false for a removed node, even if a replica set still lists it. */
   #isLive(id: NodeId): boolean {
     return this.#topology.has(id) && (id === this.#self || this.#liveness.isLive(id));
   }
 
-  /** The live ones but this node, own zone first, and within a zone those that are on a second list too. */
+  /**
+   * Returns the live remote nodes: same zone first and, within a zone, members of the second replica set
+   * first.
+   */
   #nearestFirst(ids: readonly NodeId[], second: readonly NodeId[]): NodeId[] {
     const zone = this.#liveness.zoneOf(this.#self);
     const rank = (id: NodeId): number =>

@@ -1,13 +1,13 @@
 /**
- * The policy document: the rules that were set at run time, as a value that every node has a copy of.
+ * The policy document: the policies set at run time, replicated to every node.
  *
- * It is a last-write-wins map from prefixes to rules (Shapiro et al. 2011): each entry carries the time of its change,
- * and a merge keeps the later entry of each prefix, so that all copies end up the same, in whatever order and however
- * often they are merged. An entry that was taken back stays as such, or an old copy would bring it back. So changes of
- * different prefixes made at the same time on both sides of a cut network both stay, and of one prefix the later.
+ * It is a last-write-wins map from prefixes to rules (Shapiro et al. 2011). A merge keeps the later entry of
+ * each prefix, so copies converge regardless of the order and repetition of merges. An unset entry stays as a
+ * tombstone, or an old copy would resurrect it. After a network partition, changes to different prefixes all
+ * survive, and for one prefix the later change wins.
  *
- * It also carries notes: a few other things that all nodes are to know, such as the libraries of functions. Their names
- * stand where others have a prefix. Those whose names begin with `+` lose no change to a later one: `joined-note.ts`.
+ * The document also carries cluster metadata, such as function libraries, under reserved prefixes. Entries
+ * whose names begin with `+` keep concurrent changes: see `joined-note.ts`.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -20,42 +20,48 @@ import { readRules, writeRules } from '../wire/policy-messages.ts';
 import { joinedNote, versionsOf } from './joined-note.ts';
 import type { Policy } from './policy.ts';
 
-/** A line of the document; `policy` is undefined where it was unset. */
+/** An entry of the document. `policy` is undefined if it was unset. */
 export interface StampedRule {
   readonly prefix: ByteString;
   readonly policy: Policy | undefined;
-  /** Of a note: what it says. */
+  /** The content of a metadata entry. */
   readonly note?: Uint8Array;
-  /** A hybrid clock's reading, and the node that took the change. */
+  /** The HLC time of the change, and the node that accepted it. */
   readonly time: number;
   readonly logical: number;
   readonly node: ByteString;
 }
 
-/** Lines a document may have, unset ones included: a change that would add one more is refused. */
+/** The most entries in a document, including unset ones. A change that would add another is rejected. */
 export const POLICY_RULES_MAX = 1000;
 
-/** What several nodes add at the same time can make it longer; beyond this a line is not taken. */
+/**
+ * Concurrent additions on several nodes can exceed `POLICY_RULES_MAX`. Merges drop new entries beyond this
+ * hard limit.
+ */
 const POLICY_RULES_HELD_MAX = 2000;
 
-/** The names of notes begin so. No policy can be set for such a prefix. */
+/** The prefix of metadata entries. No policy can be set under it. */
 export const NOTE_PREFIX: ByteString = '\xff{note}';
 
-/** Notes whose versions stand side by side (`joined-note.ts`): these are the users. */
+/** The prefix of multi-value entries (`joined-note.ts`), which hold the users. */
 const joinedPrefix = `${NOTE_PREFIX}+`;
 
-/** Joined notes there may be, dropped ones included. */
+/** The most multi-value entries, including deleted ones. */
 export const JOINED_NOTES_MAX = 5000;
 const joinedNotesHeldMax = 10_000;
 
-/** Joined notes that were dropped and are remembered, the latest ones: an old copy must not bring a user back. */
+/**
+ * How many of the latest deleted multi-value entries are kept as tombstones, so that an old copy does not
+ * resurrect a user.
+ */
 const joinedDroppedMax = 1000;
 
 export function isJoined({ prefix }: Pick<StampedRule, 'prefix'>): boolean {
   return prefix.startsWith(joinedPrefix);
 }
 
-/** Joined notes that were read, and whether they are gone: a document is looked through at each change. */
+/** Caches whether a register is deleted, since every change scans the whole document. */
 const joinedGone: WeakMap<Uint8Array, boolean> = new WeakMap();
 
 function isGone(note: Uint8Array): boolean {
@@ -67,14 +73,14 @@ function isGone(note: Uint8Array): boolean {
   return isKnown;
 }
 
-/** A note that is gone. */
+/** Returns true for a deleted metadata entry. */
 export function isDropped(rule: StampedRule): boolean {
   const { prefix, note } = rule;
   if (!prefix.startsWith(NOTE_PREFIX)) return false;
   return note === undefined || (isJoined(rule) && isGone(note));
 }
 
-/** What becomes of a line that is known when another of its prefix comes; the same object if nothing. */
+/** Merges two entries with the same prefix. Returns `known` itself if nothing changes. */
 function combined(known: StampedRule, rule: StampedRule): StampedRule {
   const later = compareRules(rule, known) > 0 ? rule : known;
   if (!isJoined(rule) || known.note === undefined || rule.note === undefined) return later;
@@ -82,17 +88,21 @@ function combined(known: StampedRule, rule: StampedRule): StampedRule {
   return later === known && equalBytes(note, known.note) ? known : { ...later, note };
 }
 
-/** Notes that were dropped are remembered up to this number, the latest ones: who was away for longer may bring one back. */
+/**
+ * How many of the latest other deleted metadata entries are kept. A node that was down for longer may
+ * resurrect an older one.
+ */
 const notesDroppedMax = 200;
 
 const noteVersion = 1;
 
-/** Greater for the one that stays. 0 for the same line. */
+/** Orders entries so that the greater one wins. Returns 0 for identical entries. */
 export function compareRules(a: StampedRule, b: StampedRule): number {
   const order = a.time - b.time || a.logical - b.logical;
   if (order !== 0) return order;
   if (a.node !== b.node) return a.node < b.node ? -1 : 1;
-  // The same reading twice: a node that lost its disk and whose clock was set back. Any order will do that all keep.
+  // The same timestamp twice: the node lost its disk and its clock was set back. Any deterministic order will
+  // do.
   const [left, right] = [contentOf(a), contentOf(b)];
   return left === right ? 0 : left < right ? -1 : 1;
 }
@@ -103,7 +113,7 @@ function contentOf(rule: StampedRule): ByteString {
   return byteString(writer.view());
 }
 
-/** Forgets the notes that were dropped longest ago, where there are many. */
+/** Drops the oldest tombstones of metadata entries beyond their limits. */
 function withoutOldest(rules: Map<ByteString, StampedRule>): ReadonlyMap<ByteString, StampedRule> {
   const dropped = [...rules.values()].filter(isDropped);
   forget(rules, dropped.filter(isJoined), joinedDroppedMax);
@@ -136,7 +146,7 @@ export class PolicyDocument {
     return this.#rules.size;
   }
 
-  /** Lines that are joined notes. */
+  /** The number of multi-value entries. */
   get joinedCount(): number {
     this.#joinedCount ??= [...this.#rules.values()].filter(isJoined).length;
     return this.#joinedCount;
@@ -147,7 +157,7 @@ export class PolicyDocument {
     return this.size - this.joinedCount < POLICY_RULES_HELD_MAX;
   }
 
-  /** The notes by their names, in the order in which they were written. */
+  /** Returns the metadata entries by name, in the order in which they were written. */
   notes(): ReadonlyMap<ByteString, Uint8Array> {
     const notes = new Map<ByteString, Uint8Array>();
     for (const { prefix, note } of [...this.#rules.values()].sort(compareRules)) {
@@ -156,7 +166,7 @@ export class PolicyDocument {
     return notes;
   }
 
-  /** By prefix, upwards. */
+  /** Returns all entries, sorted by prefix. */
   rules(): readonly StampedRule[] {
     return [...this.#rules.values()].sort((a, b) => (a.prefix < b.prefix ? -1 : 1));
   }
@@ -165,7 +175,7 @@ export class PolicyDocument {
     return this.#rules.get(prefix);
   }
 
-  /** This document and those lines, each the later one, or both joined; the same object if nothing of it is new. */
+  /** Returns this document merged with `rules`, or the same object if nothing changes. */
   with(rules: Iterable<StampedRule>): PolicyDocument {
     let merged: Map<ByteString, StampedRule> | undefined;
     for (const rule of rules) {
@@ -179,7 +189,7 @@ export class PolicyDocument {
     return merged === undefined ? this : new PolicyDocument(withoutOldest(merged));
   }
 
-  /** Equal for equal documents, and as good as never for others. */
+  /** A hash that is equal for equal documents, and almost never otherwise. */
   get digest(): PolicyDigest {
     if (this.#digest === undefined) {
       const text = byteString(this.#encoded());
@@ -192,7 +202,7 @@ export class PolicyDocument {
     return this.digest.high === high && this.digest.low === low;
   }
 
-  /** The sealed note to keep it in. */
+  /** Encodes the document as a checksummed metadata record. */
   note(): Uint8Array {
     return sealed(this.#encoded());
   }
@@ -204,7 +214,7 @@ export class PolicyDocument {
     return writer.take();
   }
 
-  /** Reads a note back; undefined if it is damaged. */
+  /** Decodes a metadata record. Returns undefined if it is corrupt. */
   static ofNote(note: Uint8Array): PolicyDocument | undefined {
     const body = unsealedBody(note);
     if (body === undefined) return undefined;

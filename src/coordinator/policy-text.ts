@@ -1,24 +1,24 @@
 /**
- * Policies as people write them: one grammar for the configuration, `dure policy`, HTTP and Redis commands.
+ * Parses and formats policies. The configuration, `dure policy`, HTTP and Redis commands share one grammar.
  *
- * One may name a preset (`PA/EC`), say the numbers (`R=2 W=2 STRICT`), or name a preset and what is to be different
- * (`PA/EC SIBLINGS TTL=30s`). What was written is a *wish*; what it comes to depends on N, the number of replicas,
- * which is the cluster's.
+ * A policy names a preset (`PA/EC`), gives the numbers (`R=2 W=2 STRICT`), or modifies a preset
+ * (`PA/EC SIBLINGS TTL=30s`). Parsing yields a `PolicySpec`, which is then resolved against the cluster's
+ * replication factor N.
  *
  * ```
- * policy := [PA/EL | PA/EC | PC/EL | PC/EC] word…          a preset, or both R and W, or both
- * word   := R=n | W=n | STRICT | SLOPPY | SIBLINGS | LWW | SIBLINGS-READ=NEWEST|ERROR | TTL=30s
+ * policy := [PA/EL | PA/EC | PC/EL | PC/EC] option…        needs a preset, or both R and W
+ * option := R=n | W=n | STRICT | SLOPPY | SIBLINGS | LWW | SIBLINGS-READ=NEWEST|ERROR | TTL=30s
  * ```
  *
- * The same as an object, in YAML and JSON: `{policy: PA/EC, r: 2, w: 2, quorum: strict, conflicts: siblings,
- * siblingsRead: newest, ttl: 30s}`. Letters may be small or capitals; no word may come twice.
+ * YAML and JSON also accept an object: `{policy: PA/EC, r: 2, w: 2, quorum: strict, conflicts: siblings,
+ * siblingsRead: newest, ttl: 30s}`. Options are case-insensitive, and none may be repeated.
  */
 
 import { CodedError } from '../base/errors.ts';
 import type { ConflictRule, Policy, PolicyPreset, SiblingsRead } from './policy.ts';
 import { checkPolicy, POLICY_PRESETS, policyFor } from './policy.ts';
 
-/** A policy as wished for, before N is known. */
+/** A policy as written, before N is known. */
 export interface PolicyWish {
   readonly preset?: PolicyPreset;
   readonly r?: number;
@@ -29,23 +29,23 @@ export interface PolicyWish {
   readonly ttlMs?: number;
 }
 
-/** What a policy looks like in JSON: can be read back by `policyFromValue`. */
+/** The JSON form of a policy, which `policyFromValue` accepts. */
 export interface PolicyView {
   readonly r: number;
   readonly w: number;
   readonly quorum: 'strict' | 'sloppy';
   readonly conflicts: ConflictRule;
   readonly siblingsRead: SiblingsRead;
-  /** `30s`, or `0`: values live for ever unless told otherwise. */
+  /** For example `30s`; `0` means no default expiry. */
   readonly ttl: string;
 }
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
-/** The default expiry of a policy is at most so long, milliseconds: a hundred years. */
+/** The longest default TTL, in milliseconds: a hundred years. */
 export const POLICY_TTL_MS_MAX: number = 36_500 * 86_400_000;
 
-/** A policy in text is at most so long, characters. */
+/** The longest policy text, in characters. */
 export const POLICY_TEXT_MAX = 512;
 
 const presets = Object.keys(POLICY_PRESETS) as PolicyPreset[];
@@ -54,10 +54,10 @@ const replicasMax = 15;
 const changes =
   'R=, W=, STRICT or SLOPPY, SIBLINGS or LWW, SIBLINGS-READ=NEWEST or SIBLINGS-READ=ERROR, TTL=30s';
 
-/** What may be written, in words. */
+/** The text syntax, for error messages. */
 const POLICY_WORDS: string = `${presets.join(', ')}, or R=1 W=3 STRICT, followed by words that change it: ${changes}`;
 
-/** The same for objects. */
+/** The text and object syntax, for error messages. */
 export const POLICY_FIELDS: string = `${presets.join(', ')}, with words after it as in PA/EC SIBLINGS TTL=30s, or {r: 1, w: 3, quorum: strict | sloppy, conflicts: siblings | last-write-wins, siblingsRead: newest | error, ttl: 30s}`;
 
 function invalid(message: string): CodedError {
@@ -81,8 +81,8 @@ export function policyFromValue(value: unknown, n: number): Policy {
 }
 
 /**
- * What a wish comes to with N replicas.
- * @throws CodedError `invalid` for R or W beyond N
+ * Resolves a specification for N replicas.
+ * @throws CodedError `invalid` if R or W exceeds N
  */
 export function policyOfWish(wish: PolicyWish, n: number): Policy {
   const { preset, ...numbers } = wish;
@@ -174,7 +174,7 @@ function choice<T extends string>(name: string, value: unknown, words: readonly 
   return found;
 }
 
-/** A wish must say R and W: nobody should get numbers that were neither named nor asked for. */
+/** Requires a preset, or both R and W: quorum sizes must never be defaulted silently. */
 function complete(wish: PolicyWish, from: unknown): PolicyWish {
   if (wish.preset !== undefined || (wish.r !== undefined && wish.w !== undefined)) return wish;
   if (Object.keys(wish).length === 0) throw invalid(`expected ${POLICY_WORDS}; found ${shown(from)}`);
@@ -203,13 +203,13 @@ const ttlUnits: readonly (readonly [name: string, ms: number])[] = [
   ['ms', 1],
 ];
 
-/** Milliseconds of a whole number with its unit, such as `30s`; undefined for any other text. */
+/** Parses an integer with a unit, such as `30s`, into milliseconds. Returns undefined for any other text. */
 export function timeMs(text: string): number | undefined {
   const match = /^(\d{1,15})(ms|[smhd])$/.exec(text);
   return match === null ? undefined : Number(match[1]) * ttlUnits.find(([name]) => name === match[2])![1];
 }
 
-/** A duration with its unit, or 0. */
+/** Parses a duration with its unit, or 0. */
 function ttlOf(value: unknown, found: unknown): number {
   const text = typeof value === 'string' ? value.toLowerCase() : '';
   const ttlMs = /^0{1,15}$/.test(text) ? 0 : timeMs(text);
@@ -246,8 +246,8 @@ function shown(value: unknown): string {
 }
 
 /**
- * A policy as text, with a preset's name where one has its numbers with N replicas. `policyFromText` of it, with
- * the same N, gives an equal policy.
+ * Formats a policy, using a preset's name if one matches for N replicas. `policyFromText` with the same N is
+ * the inverse.
  */
 export function policyText(policy: Policy, n: number): string {
   const { r, w, strict, conflicts, siblingsRead, ttlMs } = policy;
@@ -262,7 +262,7 @@ export function policyText(policy: Policy, n: number): string {
   return words.join(' ');
 }
 
-/** A policy as JSON shows it, with nothing left out. */
+/** Returns the JSON form of a policy, with all defaults filled in. */
 export function policyView(policy: Policy): PolicyView {
   return {
     r: policy.r,

@@ -1,34 +1,35 @@
 /**
- * Policies: where a key prefix stands between availability, latency and consistency (PACELC, Abadi
- * 2012). A policy is three numbers and a word; the presets are only names for them.
+ * Policies: the trade-off between availability, latency and consistency (PACELC, Abadi 2012) for a key
+ * prefix. A policy consists of R, W, the kind of quorum and the conflict rule. Presets are names for common
+ * combinations.
  */
 
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 
-/** What becomes of concurrent writes: the greatest stamp wins, or all are kept side by side. */
+/** How concurrent writes are resolved: the greatest timestamp wins, or all are kept as siblings. */
 export type ConflictRule = 'last-write-wins' | 'siblings';
 
-/** What a read that can show one value only answers for a key with several siblings. */
+/** What a single-value read returns for a key with several siblings. */
 export type SiblingsRead = 'newest' | 'error';
 
-/** How a request's quorum is counted, and what becomes of concurrent writes. */
+/** The quorums of a request, and the handling of concurrent writes. */
 export interface Policy {
-  /** Replicas whose answer a read waits for, 1 to N. */
+  /** The number of replies that a read waits for, from 1 to N. */
   readonly r: number;
-  /** Replicas whose durable acknowledgement a write waits for, 1 to N. */
+  /** The number of durable acknowledgements that a write waits for, from 1 to N. */
   readonly w: number;
   /**
-   * Strict: only the key's own replicas count, and with R+W>N the key is a linearizable register
-   * (reads write back before they answer, writes first learn the greatest stamp: Attiya, Bar-Noy and
-   * Dolev 1995). Not strict: what is reachable answers.
+   * True for a strict quorum, in which only the key's replicas count; false for a sloppy quorum, in which
+   * fallback nodes count too. See `isLinearizable` and `isSerial` for what a strict quorum with R+W>N
+   * guarantees.
    */
   readonly strict: boolean;
-  /** `last-write-wins` if left out. */
+  /** Defaults to `last-write-wins`. */
   readonly conflicts?: ConflictRule;
-  /** `newest` if left out. Means nothing under `last-write-wins`. */
+  /** Defaults to `newest`. Ignored under `last-write-wins`. */
   readonly siblingsRead?: SiblingsRead;
-  /** A value written without an expiry of its own lives so long, milliseconds; for ever if left out or 0. */
+  /** The TTL of values written without an expiry, in milliseconds. Absent or 0 means none. */
   readonly ttlMs?: number;
 }
 
@@ -42,14 +43,14 @@ export const POLICY_PRESETS: Readonly<Record<PolicyPreset, Policy>> = {
   'PC/EC': { r: 2, w: 2, strict: true },
 };
 
-/** A policy as it applies with N replicas: a preset asks for a majority of 3; fewer nodes cap it. */
+/** Returns a preset's policy for N replicas: each quorum of 2 in `POLICY_PRESETS` becomes a majority of N. */
 export function policyFor(preset: PolicyPreset, n: number): Policy {
   const policy = POLICY_PRESETS[preset];
   const majority = Math.floor(n / 2) + 1;
   return { r: policy.r === 1 ? 1 : majority, w: policy.w === 1 ? 1 : majority, strict: policy.strict };
 }
 
-/** Whether two policies say the same in every respect. */
+/** Returns true if two policies are equivalent. */
 export function isSamePolicy(a: Policy, b: Policy): boolean {
   if (a === b) return true;
   if (a.r !== b.r || a.w !== b.w || a.strict !== b.strict) return false;
@@ -58,7 +59,7 @@ export function isSamePolicy(a: Policy, b: Policy): boolean {
   return !isSiblings || (a.siblingsRead === 'error') === (b.siblingsRead === 'error');
 }
 
-/** Fails with `invalid` if R or W lie outside 1 to N. */
+/** Throws `invalid` unless R and W are between 1 and N. */
 export function checkPolicy(policy: Policy, n: number): void {
   for (const [name, value] of [
     ['R', policy.r],
@@ -75,30 +76,35 @@ export function checkPolicy(policy: Policy, n: number): void {
 }
 
 /**
- * What an R or W asks of a list of owners: all of them where the list is shorter than N, because there are few
- * members. If R+W>N then what is read and what was written meet in such a list too.
+ * Caps R or W at the size of a replica set, which is below N in a small cluster. If R+W>N, the capped quorums
+ * still intersect.
  */
 export function quorumOf(count: number, listLength: number): number {
   return Math.min(count, listLength);
 }
 
 /**
- * Owners of a list that must hold the winner before a linearizable read answers. Later reads ask R: they meet it for
- * sure if all but R-1 hold it; and what was read must bear the loss of as many disks as what was acknowledged.
+ * Returns how many replicas must hold a row before a linearizable read may return it. All but R-1 ensures
+ * that every later read sees it. At least W ensures that it survives as many disk losses as an acknowledged
+ * write.
  */
 export function holdersNeeded({ r, w }: Policy, listLength: number): number {
   return Math.max(listLength - quorumOf(r, listLength) + 1, quorumOf(w, listLength));
 }
 
 /**
- * Whether reads and writes of this policy are linearizable a key.
- * @param n how long the list of owners is: at most N
+ * Returns true for a strict quorum with R+W>N. Reads then write back before they reply (ABD: Attiya, Bar-Noy
+ * and Dolev 1995). This includes `siblings`; consensus applies only if `isSerial`.
+ * @param n the size of the replica set, at most N
  */
 export function isLinearizable(policy: Policy, n: number): boolean {
   return policy.strict && policy.r + policy.w > n;
 }
 
-/** Whether all changes of a key happen one after the other, whatever fails: siblings are written at the same time. */
+/**
+ * Returns true if the policy totally orders all changes of a key under any fault, which takes consensus.
+ * Siblings are concurrent by design.
+ */
 export function isSerial(policy: Policy, n: number): boolean {
   return isLinearizable(policy, n) && policy.conflicts !== 'siblings';
 }
@@ -109,18 +115,21 @@ export interface PolicyRule {
   readonly policy: Policy;
 }
 
-/** With more rules than this they are looked up by their lengths: one look a length, not one a rule. */
+/**
+ * Above this many rules, a key is matched with one lookup per distinct prefix length instead of a linear
+ * scan.
+ */
 const rulesScannedMax = 12;
 
 /** Finds the policy of a key by its longest matching prefix. Immutable. */
 export class PolicyTable {
   readonly fallback: Policy;
-  /** As they were given, with N. */
+  /** The constructor's arguments, unchanged. */
   readonly rules: readonly PolicyRule[];
   readonly n: number;
   /** Longest first. */
   readonly #rules: readonly PolicyRule[];
-  /** The lengths of the prefixes, longest first, and the policies by prefix, where there are many rules. */
+  /** With many rules: the distinct prefix lengths, longest first, and the policies by prefix. */
   readonly #lengths: readonly number[];
   readonly #byPrefix: ReadonlyMap<ByteString, Policy>;
 

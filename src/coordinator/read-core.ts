@@ -1,8 +1,6 @@
 /**
- * The core of a quorum read, as a value: add answers until there are enough, then read off the row,
- * who is behind, and whether enough replicas hold the row for later reads to see it too.
- *
- * (After riak_kv's `riak_kv_get_core`: no messages, no time, no keys in here.)
+ * The state machine of a quorum read, without messages or time (after `riak_kv_get_core` in Riak). It
+ * reconciles replies, and reports which replicas are stale and how many hold the reconciled row.
  */
 
 import type { NodeId } from '../ports/transport.ts';
@@ -15,16 +13,16 @@ import { isMade, isSiblingsRow } from '../rows/siblings.ts';
 interface Answer {
   readonly from: NodeId;
   stamp: Stamp;
-  /** Who gave it was started anew since: what it held may be gone with its disk. */
+  /** True if the replica has restarted since it replied, and so may have lost the row. */
   isFormer: boolean;
 }
 
 export class ReadCore {
-  /** Answers that make a quorum: R. */
+  /** The number of replies that form a quorum: R. */
   needed: number;
-  /** Greatest stamp seen, or that of all siblings seen, merged; all zero while nothing was. */
+  /** The greatest timestamp seen, or that of the merged siblings. All zero before the first reply. */
   stamp: Stamp = STAMP_NONE;
-  /** The row with that stamp; undefined for a missing key or one dead by a flush. */
+  /** The reconciled row; undefined if the key is absent or flushed. */
   row: Row | undefined = undefined;
   readonly #answers: Answer[] = [];
 
@@ -36,8 +34,9 @@ export class ReadCore {
   }
 
   /**
-   * One replica's answer: the stamp it holds, and the row when it came along. A stamp alone is that of a flush, or
-   * of a row that is known already: a made one, however great, says no more than has been merged.
+   * Adds a replica's reply. A timestamp without a row is a flush mark or belongs to a row that is already
+   * known. The synthetic timestamp of a row with siblings adds nothing to what has been merged, however great
+   * it is.
    */
   add(from: NodeId, stamp: Stamp, row: Row | undefined): void {
     this.#answers.push({ from, stamp, isFormer: false });
@@ -60,7 +59,10 @@ export class ReadCore {
     return this.#answers.length;
   }
 
-  /** Replicas that answered with something older than the winner, or may have lost it since. */
+  /**
+   * Returns the replicas that replied with something other than the reconciled row, or may have lost it
+   * since.
+   */
   behind(): NodeId[] {
     const behind: NodeId[] = [];
     for (const answer of this.#answers) {
@@ -70,8 +72,8 @@ export class ReadCore {
   }
 
   /**
-   * Replicas known to hold the winner durably.
-   * @param among of these only
+   * Counts the replicas that are known to hold the reconciled row durably.
+   * @param among count only these
    */
   holders(among?: readonly NodeId[]): number {
     let holders = 0;
@@ -82,12 +84,12 @@ export class ReadCore {
     return holders;
   }
 
-  /** Whether somebody answered, or holds the winner by now. */
+  /** Returns true if a node has replied or has been repaired. */
   hasAnswered(from: NodeId): boolean {
     return this.#answers.some((answer) => answer.from === from);
   }
 
-  /** A replica that was behind, or had not answered, holds the winner now. */
+  /** Records that a stale or silent replica now holds the reconciled row. */
   repaired(from: NodeId): void {
     const answer = this.#answers.find((one) => one.from === from);
     if (answer === undefined) this.#answers.push({ from, stamp: this.stamp, isFormer: false });
@@ -98,9 +100,9 @@ export class ReadCore {
   }
 
   /**
-   * A replica was started anew. What it answered was true, and makes the quorum still; that it holds the winner
-   * is not known any more.
-   * @returns whether it counted as a holder
+   * Records that a replica has restarted. Its reply still counts towards the read quorum, but it no longer
+   * counts as a holder.
+   * @returns true if it was a holder
    */
   reborn(from: NodeId): boolean {
     const answer = this.#answers.find((one) => one.from === from);

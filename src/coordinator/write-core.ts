@@ -1,8 +1,10 @@
 /**
- * The core of a quorum write, as a value: a bit for each target of the plan says that it holds the row, another that it never will.
+ * The state machine of a quorum write, without messages or time. For each target, one bit records an
+ * acknowledgement and another a failure.
  *
- * The write is done when enough hold it in each list of owners. While a change moves the partition there are two, and whoever is on both
- * counts for both (joint quorums: Raft, Ongaro and Ousterhout 2014, section 6). Else the second is empty, and needs nobody.
+ * The write succeeds with a quorum of each replica set. During rebalancing there are two, and a node in both
+ * counts for both (joint consensus: Ongaro and Ousterhout 2014, section 6). Otherwise the second is empty and
+ * needs no acknowledgements.
  */
 
 import { countOf, leastOf } from './owner-bits.ts';
@@ -11,9 +13,9 @@ import type { JointLists } from './plan.ts';
 export type WriteState = 'waiting' | 'reached' | 'impossible';
 
 export class WriteCore {
-  /** Durable acknowledgements that make a quorum of the list that reads ask: W, or all where there are fewer. */
+  /** The durable acknowledgements required from the replica set that serves reads: W, capped at its size. */
   readonly needed: number;
-  /** The same of the second list. */
+  /** Likewise for the second replica set. */
   readonly neededOther: number;
   readonly #lists: JointLists;
   #held = 0;
@@ -25,28 +27,28 @@ export class WriteCore {
     this.neededOther = neededOther;
   }
 
-  /** @param target its bit; 0 counts for nobody */
+  /** @param target the target's bit; 0 has no effect */
   acknowledge(target: number): WriteState {
     this.#held |= target;
     return this.state;
   }
 
-  /** An acknowledgement counts no more: whoever gave it may have lost the row, and is waited for again. */
+  /** Withdraws the acknowledgement of a target that may have lost the row. It is awaited again. */
   retract(target: number): void {
     this.#held &= ~target;
   }
 
-  /** A target refused, or was lost before it answered, and nobody stands in for it. */
+  /** Records that a target refused or was lost, and has no fallback node. */
   lose(target: number): void {
     this.#lost |= target;
   }
 
-  /** Nobody is waited for any more. */
+  /** Marks all targets that have not acknowledged as failed. */
   close(): void {
     this.#lost = ~this.#held;
   }
 
-  /** Whether the quorum can be reached without a target that may yet acknowledge. */
+  /** Returns true if a quorum is still possible without `target`. */
   canSpare(target: number): boolean {
     return this.#isQuorum(~(this.#lost | target));
   }
@@ -61,23 +63,25 @@ export class WriteCore {
     return this.#isQuorum(~this.#lost) ? 'waiting' : 'impossible';
   }
 
-  /** No further answer will come. */
+  /** True if no further reply is expected. */
   get settled(): boolean {
     const { readMask, otherMask } = this.#lists;
     return ((readMask | otherMask) & ~(this.#held | this.#lost)) === 0;
   }
 
-  /** Acknowledgements in the list that has fewer. */
+  /** The smaller of the acknowledgement counts of the two replica sets. */
   get acknowledgementsLeast(): number {
     return leastOf(this.#held, this.#lists);
   }
 
-  /** Whether nobody at all acknowledged. */
+  /** True if no target has acknowledged. */
   get isNowhere(): boolean {
     return this.#held === 0;
   }
 
-  /** Of the list that cannot be served (or the first): who may still acknowledge or did, and how many must. */
+  /**
+   * The possible and required acknowledgements of the replica set that lacks a quorum, or else of the first.
+   */
   get shortfall(): { readonly have: number; readonly needed: number } {
     const read = { have: countOf(~this.#lost & this.#lists.readMask), needed: this.needed };
     const other = { have: countOf(~this.#lost & this.#lists.otherMask), needed: this.neededOther };

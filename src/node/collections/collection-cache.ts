@@ -1,6 +1,8 @@
 /**
- * Which large collections stay in mind (`open-collections.ts`): those used last, up to so many values. One that takes long to read again
- * does not make room for the many that do not: there is a list for each of the two.
+ * The in-memory cache of large collections (`open-collections.ts`), and its entries.
+ *
+ * It is LRU, bounded by the total number of values. Collections that are slow to load have their own list, so
+ * that many small ones cannot evict them.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -11,12 +13,12 @@ import { PART_LIMITS, type PartLimits } from '../../rows/parts.ts';
 import type { Row, Stamp } from '../../rows/row.ts';
 import type { Pending } from '../shared/collections.ts';
 
-/** Of those that take long to read; the others have half as many. */
+/** The capacity of the list of slow collections, in values. The other list has half as much. */
 const valuesKeptDefault = 4_000_000;
-/** A collection counts for so many values at least: it has a head, and what tells of its parts. */
+/** The minimum weight of a collection, in values, to account for its head row and its index of parts. */
 const valuesMin = 500;
 
-/** Those used last at the end. */
+/** An LRU list. The most recently used entry is last. */
 class KeptList {
   readonly all: Map<RowKey, Kept> = new Map();
   readonly valuesMax: number;
@@ -32,7 +34,7 @@ class KeptList {
     this.all.set(kept.rowKey, kept);
     if (this.values <= this.valuesMax) return;
     for (const oldest of this.all.values()) {
-      // One that is being read is waited for.
+      // Never evict a collection that is still loading: requests wait for it.
       if (this.values <= this.valuesMax || oldest === kept || oldest.waiting !== undefined) return;
       this.delete(oldest.rowKey);
     }
@@ -64,12 +66,12 @@ export class KeptTable {
     return this.#slow.values + this.#quick.values === 0;
   }
 
-  /** Those that take long to read. */
+  /** The collections that are slow to load. */
   get slow(): Iterable<Kept> {
     return this.#slow.all.values();
   }
 
-  /** Whether more of these may be kept for another node. */
+  /** True if there is room for another standby copy. */
   get hasRoom(): boolean {
     return this.#slow.values < this.#slow.valuesMax / 2;
   }
@@ -78,12 +80,15 @@ export class KeptTable {
     return this.#quick.all.get(rowKey) ?? this.#slow.all.get(rowKey);
   }
 
-  /** One that is not here was not told of changes since it went: it is never to be used again. */
+  /**
+   * Returns true if the entry is still cached. An evicted entry has missed changes, and must never be used
+   * again.
+   */
   has(kept: Kept): boolean {
     return this.get(kept.rowKey) === kept;
   }
 
-  /** As the one used last, and by the size that it has now. Others may go for it. */
+  /** Inserts an entry as the most recently used, with its current size. May evict others. */
   set(kept: Kept): void {
     this.delete(kept.rowKey);
     (kept.collection.bytes < this.#slowBytes ? this.#quick : this.#slow).add(kept);
@@ -100,28 +105,32 @@ export class KeptTable {
   }
 }
 
-/** A large collection that is kept in mind (`open-collections.ts`). */
+/** A cached large collection. */
 export class Kept {
   readonly rowKey: RowKey;
   readonly collection: Collection;
-  /** The flushes that there were when it was made. */
+  /** The count of flush mark changes when the entry was created. */
   readonly flushes: number;
-  /** The head that its parts were found to be all of; undefined while that is not known. */
+  /**
+   * The timestamp of the head row whose parts are known to be all present; undefined until that is verified.
+   */
   stamp: Stamp | undefined = undefined;
   /** Parts whose rows have changed. */
   readonly changed: Set<ByteString> = new Set();
-  /** Rows that a quorum answered, and that this replica did not take yet. */
+  /** Rows from quorum reads that this replica has not stored yet. */
   readonly fetched: Map<ByteString, Row | undefined> = new Map();
-  /** Parts that are damaged here, and of which no quorum was asked yet. */
+  /** Parts that are corrupt locally and have not been read from a quorum yet. */
   readonly damaged: Set<ByteString> = new Set();
   pending: Pending | undefined = undefined;
-  /** What it counts for in its table (`collection-cache.ts`). */
+  /** The entry's weight in the cache. */
   values = 0;
-  /** When a request needed it last, monotonic milliseconds. */
+  /** When a request last used it, in monotonic milliseconds. */
   usedAt: number = Number.NEGATIVE_INFINITY;
-  /** Another node coordinates it, and this one follows (`standby-collections.ts`). */
+  /**
+   * True if another node coordinates the collection and this is a standby copy (`standby-collections.ts`).
+   */
   isStandby = false;
-  /** Told when the parts that are here are laid on, or cannot be; undefined when they are. */
+  /** Callbacks for when loading the local parts succeeds or fails; undefined once it has. */
   waiting: ((error: CodedError | undefined) => void)[] | undefined = [];
 
   constructor(rowKey: RowKey, collection: Collection, flushes: number) {
@@ -130,7 +139,7 @@ export class Kept {
     this.flushes = flushes;
   }
 
-  /** So many of the parts that have changed, without a look at the others. */
+  /** Returns the first `count` changed parts, without iterating over the rest. */
   firstChanged(count: number): ByteString[] {
     const first: ByteString[] = [];
     for (const element of this.changed) if (first.push(element) === count) break;

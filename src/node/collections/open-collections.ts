@@ -1,9 +1,10 @@
 /**
- * Large collections that this node coordinates: where each value lies, and in which order (`src/rows/layout.ts`). That takes a look at all
- * their parts, once; then it follows each row that changes here, whoever wrote it.
+ * Maintains the in-memory index of each large collection that this node coordinates: which part holds each
+ * value, and their order (`src/rows/layout.ts`). Building it takes one scan of all parts. After that it
+ * follows every local row change, whichever node wrote it.
  *
- * The parts of this replica may be behind. Whether they are all there is told by the head, which a quorum answers; if not, the other
- * replicas are asked which they hold, and what differs is read as every row is (`part-fetch.ts`).
+ * The local parts may be stale. The head row, read from a quorum, shows whether they are complete. If not,
+ * `part-fetch.ts` compares them with the other replicas and reads those that differ.
  */
 
 import type { ByteReader, ByteString } from '../../base/bytes.ts';
@@ -32,10 +33,10 @@ import { PartsFlight } from './part-fetch.ts';
 import { NO_ROW, PartWalk } from './part-scan.ts';
 import { StandbyCollections } from './standby-collections.ts';
 
-/** So many parts are read in one turn: some thousand values. */
+/** The number of parts read per event-loop iteration: a few thousand values. */
 const partsPerTurn = 24;
 const headsPerTurn = 1000;
-/** If more parts of a collection have changed, they are not laid on in one turn. */
+/** If more parts than this have changed, they are applied over several iterations. */
 const changedMax = 96;
 
 export class OpenCollections implements Collections {
@@ -44,11 +45,11 @@ export class OpenCollections implements Collections {
   readonly #walker: PartWalk;
   readonly #kept: KeptTable;
   readonly #standbys: StandbyCollections;
-  /** The latest wall time by which kept values may have expired, milliseconds. */
+  /** The latest wall time at which cached values may have been expired, in milliseconds. */
   #wallMax = 0;
   onLeft: Collections['onLeft'] = undefined;
 
-  /** @param wake asks for the end of the turn */
+  /** @param wake schedules a callback at the end of the event-loop iteration */
   constructor(
     context: () => NodeContext,
     storage: Storage,
@@ -75,8 +76,8 @@ export class OpenCollections implements Collections {
   }
 
   /**
-   * Drops all kept collections if the clock was set back. They lack the values that had expired by the wrong time, and the next write of
-   * a part would remove those on all replicas.
+   * Drops the cache if the clock was set back. Cached collections lack the values that expired by the wrong
+   * time, and the next write of a part would remove those on all replicas.
    */
   #checkClock(): void {
     const { wall, limits } = this.#context();
@@ -94,7 +95,7 @@ export class OpenCollections implements Collections {
     return kept.stamp === undefined || kept.damaged.size > 0 ? undefined : kept.collection;
   }
 
-  /** `follow`, but that parts which are damaged here stay for `PartsFlight`. */
+  /** Like `follow`, but leaves locally corrupt parts to `PartFetch` instead of throwing. */
   #isOf(kept: Kept, head: Head, pending: Pending | undefined): boolean {
     try {
       return this.follow(kept, head, pending);
@@ -131,7 +132,7 @@ export class OpenCollections implements Collections {
     kept.isStandby = false;
   }
 
-  /** Lays on the many parts that have changed, some each turn. */
+  /** Applies a backlog of changed parts, a few per iteration. */
   #followChanged(kept: Kept, { versions }: Head, pending: Pending | undefined): void {
     const { rowKey, collection, changed } = kept;
     const { replica, wall } = this.#context();
@@ -157,7 +158,7 @@ export class OpenCollections implements Collections {
     this.#walker.later(step);
   }
 
-  /** What was read is laid on, or cannot be. */
+  /** Ends loading, successfully or not, and wakes the waiters. */
   #goOn(kept: Kept, error: CodedError | undefined): void {
     const { waiting } = kept;
     kept.waiting = undefined;
@@ -167,8 +168,8 @@ export class OpenCollections implements Collections {
   }
 
   /**
-   * Lays on what changed since. Then `stamp` tells whether all parts are there.
-   * @returns false if the collection is to be looked at anew
+   * Applies the changes since the last use. Afterwards, `stamp` is set if all parts are present.
+   * @returns false if the collection must be reloaded
    */
   follow(kept: Kept, head: Head, pending: Pending | undefined): boolean {
     const { rowKey, collection, changed } = kept;
@@ -176,12 +177,13 @@ export class OpenCollections implements Collections {
     if (!this.#kept.has(kept)) return false;
     this.#kept.delete(rowKey);
     if (kept.flushes !== replica.flushes.changes || head.row === undefined || collection.isLost) return false;
-    // A round that began anew left its changes behind.
+    // A restarted batch may have left uncommitted changes.
     collection.rollBack(0);
     kept.pending = pending;
     const flushedUpTo = replica.flushes.of(rowKey);
     const now = wall();
-    // It expired as a whole. What was written for later than that by a clock ahead is left, and lies among the rest.
+    // The whole collection has expired. Values that a fast clock timestamped after the expiry survive,
+    // scattered among the dead ones.
     if (collection.expireAt !== 0 && collection.expireAt <= now) return false;
     const isSame = kept.stamp !== undefined && compareRowStamp(head.row, kept.stamp) === 0;
     if (!isSame) {
@@ -205,17 +207,17 @@ export class OpenCollections implements Collections {
     return true;
   }
 
-  /** All parts are there that a head tells of. */
+  /** Records that all parts covered by a head row are present. */
   complete(kept: Kept, { row }: Pick<Head, 'row'>): void {
     kept.stamp = rowStamp(row!).slice();
   }
 
-  /** On its own: a function keeps alive all that others refer to which were made with it. */
+  /** A separate method, because a closure retains every variable that its sibling closures capture. */
   #readParts(kept: Kept): void {
     kept.collection.readParts((element) => this.rowOf(kept, element));
   }
 
-  /** @throws CodedError if the row is damaged */
+  /** @throws CodedError if the row is corrupt */
   rowOf(kept: Kept, element: ByteString): Row | undefined {
     const { replica } = this.#context();
     const rowKey = kept.rowKey + element;
@@ -236,17 +238,17 @@ export class OpenCollections implements Collections {
 
   wrote(rowKey: RowKey, collection: Collection, head: Row): void {
     for (const series of collection.seriesLeft) this.onLeft?.(rowKey, series);
-    // Only the head is another one.
+    // Only the head row changed.
     if (collection.isClosed) return;
     const kept = this.#kept.get(rowKey);
     if (kept?.collection !== collection || !collection.hasParts) {
       this.forget(rowKey);
       return;
     }
-    // One that was cleared and filled again knows nothing of where it was read from.
+    // A collection that was cleared and refilled has lost its part reader.
     this.#readParts(kept);
     this.#kept.set(kept);
-    // The next who looks is shown the head as it is.
+    // Make the next reader verify the parts against the current head row.
     if (collection.isBehind) kept.stamp = undefined;
     else this.complete(kept, { row: head });
   }
@@ -255,7 +257,7 @@ export class OpenCollections implements Collections {
     this.#kept.delete(rowKey);
   }
 
-  /** Looks at all parts that are here, some each turn. */
+  /** Loads all local parts, a few per iteration. */
   load(head: Head, pending: Pending | undefined): Kept {
     const { limits, replica, wall } = this.#context();
     const { rowKey, versions } = head;
@@ -282,7 +284,7 @@ export class OpenCollections implements Collections {
         else if (entries === undefined) over();
         else {
           for (const [element, row] of entries) {
-            // One that is damaged is read by a quorum.
+            // A corrupt part is read from a quorum later.
             if (isRowIntact(rowKey + element, row)) collection.lay(element, row, isAlive);
             else kept.changed.add(element);
           }
@@ -320,7 +322,7 @@ export class OpenCollections implements Collections {
     } else throw new CodedError('protocol', 'none', `message of unknown type ${type}`);
   }
 
-  /** Tells a peer which parts of a series are here. */
+  /** Handles LIST: sends the timestamps of the local parts of a series. */
   #list(link: Link, id: number, isStrict: boolean, prefix: ByteString): void {
     const { links, readiness, plans } = this.#context();
     const element = isRowKey(prefix) ? rowKeyElement(prefix) : '';
@@ -351,7 +353,7 @@ export class OpenCollections implements Collections {
     );
   }
 
-  /** Who owned a slot before may have lost its rows to others. */
+  /** A slot's rows may have moved to other nodes. */
   topologyChanged(): void {
     this.#kept.clear();
     this.#standbys.topologyChanged();

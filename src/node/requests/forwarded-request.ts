@@ -1,7 +1,7 @@
 /**
- * A request forwarded to a replica of its key, because this node is none, or because updates of a key
- * are done at one place. The replica coordinates; this node only carries the answer back. Any node so
- * accepts any command, and a client with an old map of the cluster is still served.
+ * A request forwarded to a replica of its key, because this node is not a replica or not the slot's
+ * coordinator for updates. This node only relays the reply. Any node can therefore accept any command, even
+ * from a client with a stale slot map.
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../../base/bytes.ts';
@@ -20,7 +20,7 @@ import { ServedByOther } from '../shared/served-by-other.ts';
 import { readReply, STATUS_ERROR, STATUS_REPLY, STATUS_ROW, STATUS_SCRIPT_UNKNOWN } from './forward-codec.ts';
 import { isSiblingsPolicy } from './visible-value.ts';
 
-/** What came back: a row (read), nothing (missing key, or a write done), or an update's reply. */
+/** Receives a read's row, an update's reply, or neither (an absent key or a completed write). */
 export type ForwardDone = (
   error: CodedError | undefined,
   row: Uint8Array | undefined,
@@ -33,11 +33,11 @@ export interface ForwardRequest {
   readonly kind: number;
   readonly key: ByteString;
   readonly policy: Policy;
-  /** Whom to try, best first. */
+  /** The nodes to try, in order of preference. */
   readonly targets: readonly NodeId[];
-  /** Whether asking twice does no harm: true for reads only. */
+  /** True if the request is safe to retry, which holds only for reads. */
   readonly repeatable: boolean;
-  /** @param isWhole see `writeUpdateCall` */
+  /** @param includeSources see `writeUpdateCall` */
   readonly body: (writer: ByteWriter, isWhole: boolean) => void;
 }
 
@@ -63,7 +63,7 @@ export class ForwardFlight extends Flight {
     if (!this.#send()) this.#failUnsent();
   }
 
-  /** Sends to the next target that can be reached. False when there is none. */
+  /** Sends the request to the next reachable target. Returns false if none is left. */
   #send(): boolean {
     const context = this.#context;
     const { targets, kind, key, policy, body } = this.#request;
@@ -94,7 +94,7 @@ export class ForwardFlight extends Flight {
     const error = quorumError(this.#context, what, reached, needed, outcome);
     if (reached < needed) this.#finish(error);
     else {
-      // Others could be asked, and would only send it on.
+      // Other replicas are reachable, but they would only forward the request again.
       const message = `${targets.join(' and ')} would have to carry out this ${what} and cannot be reached; try again`;
       this.#finish(new CodedError(error.code, outcome, message));
     }
@@ -106,14 +106,14 @@ export class ForwardFlight extends Flight {
     else if (status === STATUS_SCRIPT_UNKNOWN) this.#sendWhole();
     else if (status === STATUS_ROW) this.#finish(undefined, wholeRow(body));
     else {
-      // A missing key, a write that is done, or what an update replied.
+      // An absent key, a completed write, or an update's reply.
       const reply = status === STATUS_REPLY ? readReply(body) : null;
       const progress = body.remaining === 0 ? undefined : { acknowledgements: body.u8(), settled: true };
       this.#finish(undefined, undefined, reply, progress);
     }
   }
 
-  /** The same target once more. */
+  /** Resends to the same target, with the scripts' sources. */
   #sendWhole(): void {
     if (this.#isWhole)
       throw new CodedError('protocol', 'none', 'a script that was sent is said to be unknown');
@@ -122,13 +122,16 @@ export class ForwardFlight extends Flight {
     if (!this.#send()) this.#failUnsent();
   }
 
-  /** A node that cannot serve (it starts, stops, lost its storage, or is no replica) did nothing: ask the next. */
+  /**
+   * `unavailable` means that the target did nothing: it is starting or stopping, its storage failed, or it is
+   * not a replica. Try the next.
+   */
   #refused(error: CodedError): void {
     if (error.code === 'unavailable' && error.outcome !== 'unknown' && this.#send()) return;
     this.#finish(error);
   }
 
-  /** Another epoch is in force: who coordinates may be no member any more, and never answer. */
+  /** The target may have left the cluster in the new epoch, and would then never reply. */
   override topologyChanged(): void {
     const target = this.#target;
     if (target !== undefined && !this.#context.topology.has(target)) this.peerLost(target);
@@ -164,7 +167,10 @@ export class ForwardFlight extends Flight {
   }
 }
 
-/** `answer` for what this node carries out: if another one is to do it, that one is asked. */
+/**
+ * Wraps the callback of a locally executed request, so that a `ServedByOther` error forwards the request to
+ * that node.
+ */
 export function orByOther(
   context: NodeContext,
   request: Omit<ForwardRequest, 'targets'>,
@@ -177,7 +183,7 @@ export function orByOther(
   };
 }
 
-/** @throws CodedError `protocol` for bytes too short to be a row. */
+/** @throws CodedError `protocol` for a truncated row */
 function wholeRow(body: ByteReader): Uint8Array {
   const row = body.blob();
   if (row.length >= ROW_HEADER_BYTES) return row;

@@ -1,12 +1,15 @@
 /**
- * Takes away what is left of large collections that were deleted, written over or expired. To delete one is to say so in its head; its
- * parts go afterwards, some each tick, as values are removed from any row. Until then they take space and nothing else: no head tells of them.
+ * Garbage-collects the parts of large collections that were deleted, overwritten or expired. A delete changes
+ * only the head row. The parts are emptied afterwards, a few per tick; until then they only take up space.
  *
- * Removing a value from a part is a replicated write, so a stale view here would destroy it everywhere. There are two safe cases:
+ * Removing a value from a part is a replicated write, so acting on a stale view would destroy the value
+ * everywhere. There are two safe cases:
  *
- * - The coordinator of a delete starts at once. It removes only the values that its durable head records as deleted.
- * - The regular walk finds all other parts. A missing head may still be in transit, and an expiry may have been extended elsewhere, so it
- *   cleans only behind the partition's horizon, and by the head that all replicas return.
+ * - The coordinator of a delete starts immediately. It removes only the values that its durable head row
+ *   records as deleted.
+ * - The background scan finds all other parts. A missing head row may still be in transit, and an expiry may
+ *   have been extended elsewhere. So it cleans only behind the partition's horizon, using the head row read
+ *   from all replicas.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -29,10 +32,10 @@ const rowsPerTick = 12;
 const timeoutMs = 5000;
 const jobsMax = 1000;
 
-/** Whoever is away gets it as a hint. */
+/** Unavailable replicas get the write as a hint. */
 const policy: Policy = { r: 1, w: 1, strict: false };
 
-/** Parts of one series that are to be looked at. */
+/** The remaining parts of one series to examine. */
 interface Job {
   readonly head: RowKey;
   from: RowKey;
@@ -64,8 +67,9 @@ export class PartCleaner {
   }
 
   /**
-   * The time up to which all replicas have every write of a slot, and every extension of an expiry that ended by then; milliseconds.
-   * An extension is stamped after it was checked, by a clock that may be ahead: hence the margin.
+   * Returns the time, in milliseconds, up to which all replicas have every write of a slot and every
+   * extension of an expiry that fell before it. The margin is needed because an extension is timestamped
+   * after it was checked, by a clock that may be ahead.
    */
   #settledUpTo(slot: number): number {
     const { horizons } = this.#context.replica;
@@ -73,12 +77,12 @@ export class PartCleaner {
     return horizons.horizonOf(horizons.partitionOf(slot)) - clockOffsetMaxMs - requestTimeoutMs;
   }
 
-  /** The wall time up to which expiry times are settled, given `#settledUpTo`, which is a timestamp. */
+  /** Converts `#settledUpTo`, a timestamp, to the wall time up to which expiries are final. */
   #expiredBy(settledUpTo: number): number {
     return settledUpTo - this.#context.identity.offset.ms;
   }
 
-  /** Told of rows as the regular walk reads them. */
+  /** Called with each page of rows that the background scan reads. */
   met(entries: readonly StorageEntry[]): void {
     const { plans, self } = this.#context;
     for (const { key, value } of entries) {
@@ -94,7 +98,7 @@ export class PartCleaner {
     }
   }
 
-  /** Whether the head tells of a series. */
+  /** Returns true if the head row references the series, or cannot be read. */
   #isTold(head: RowKey, series: ByteString, time: number): boolean {
     const { replica } = this.#context;
     try {
@@ -114,7 +118,7 @@ export class PartCleaner {
     this.#readHead(job, (error, head) => {
       if (error === undefined) this.#cleanPage(name, job, head);
       else {
-        // The walk finds the parts again.
+        // The background scan will find the parts again.
         this.#isReading = false;
         this.#jobs.delete(name);
       }
@@ -129,7 +133,7 @@ export class PartCleaner {
     }
     const plan = context.plans.of(rowKeySlot(job.head));
     if (plan.remotesDead.length > 0) {
-      // Not left to the read, which would count as a failed request.
+      // Fail here, because a failed quorum read would count as a failed request.
       done(new CodedError('unavailable', 'none', 'a replica of the head is away'), undefined);
       return;
     }
@@ -142,13 +146,13 @@ export class PartCleaner {
     this.#storage.range({ from: job.from, to: job.to, limit: rowsPerTick }, (error, entries) => {
       this.#isReading = false;
       for (const { key, value } of entries) if (isRowIntact(key, value)) this.#clean(job, head, key, value);
-      // What cannot be read is found again by the walk.
+      // The background scan will find unreadable parts again.
       if (error !== undefined || entries.length < rowsPerTick) this.#jobs.delete(name);
       else job.from = `${entries.at(-1)!.key}\0`;
     });
   }
 
-  /** Removes from a part what its head says to be dead. */
+  /** Removes from a part the values that are dead according to its head row. */
   #clean(job: Job, head: Row | undefined, rowKey: RowKey, row: Row): void {
     const context = this.#context;
     const { replica, plans } = context;
@@ -172,7 +176,10 @@ export class PartCleaner {
     }
   }
 
-  /** Which values in parts a head leaves alive. Without a head, those that are too recent to be sure that none will arrive. */
+  /**
+   * Returns a predicate for the values that a head row leaves alive. Without a head row, those are the values
+   * so recent that one may still arrive.
+   */
   #aliveUnder({ head: rowKey, settledUpTo }: Job, head: Row | undefined): IsAlive {
     if (head === undefined) return ({ event }) => event.time > settledUpTo;
     return isAliveInPart(

@@ -1,6 +1,6 @@
 /**
- * The peer handler: what arrives from other members. It serves what they ask of our replica, and hands
- * their answers to the flights that wait for them.
+ * Handles messages from other members: serves their requests to the local replica, and routes their replies
+ * to the in-flight requests that await them.
  */
 
 import type { ByteReader, ByteString } from '../../base/bytes.ts';
@@ -56,10 +56,16 @@ import {
 import type { LocalScans } from './keyspace/local-scans.ts';
 import type { Requests } from './requests.ts';
 
-/** Owes a peer the answer to a READ: at once, or when the row is durable if its time is not over by then. */
+/**
+ * The pending reply to a READ. It is sent immediately, or once the row is durable if the deadline has not
+ * passed.
+ */
 class OwedRead implements ReadWaiter {
   isAnswered = false;
-  /** Monotonic time after which nobody waits for the answer; set for those that are not answered at once. */
+  /**
+   * The monotonic time after which the peer no longer waits. Set only if the read did not complete
+   * synchronously.
+   */
   deadline: number = Number.POSITIVE_INFINITY;
   readonly #context: NodeContext;
   readonly #link: Link;
@@ -67,7 +73,7 @@ class OwedRead implements ReadWaiter {
   readonly #id: number;
   readonly #stampOnly: boolean;
   readonly #theirs: Stamp;
-  /** The row asked for; undefined for a stand-in, whose word is no replica's. */
+  /** The requested row; undefined on a fallback node, which has no horizon to report. */
   readonly #rowKey: ByteString | undefined;
 
   constructor(
@@ -98,7 +104,7 @@ class OwedRead implements ReadWaiter {
       return;
     }
     const order = compareStamps(stamp, this.#theirs);
-    // Of siblings the lesser stamp may know what the greater does not.
+    // With siblings, the row with the lesser timestamp may contain versions that the other lacks.
     const mixed = row !== undefined && !this.#stampOnly && (isMade(stamp) || isMade(this.#theirs));
     if (order === 0) writeReadEqual(writer, this.#id);
     else if ((order < 0 && !mixed) || this.#stampOnly) writeReadStamp(writer, this.#id, stamp);
@@ -112,8 +118,8 @@ class OwedRead implements ReadWaiter {
 }
 
 /**
- * A read of what this node holds as an owner by the second list, and of what it keeps for others: the newest of both,
- * and siblings of both together.
+ * Reads both the local row and the local hints, and reconciles them. For a node that is only in the second
+ * replica set.
  */
 class ReadOfBoth implements ReadWaiter {
   readonly #context: NodeContext;
@@ -145,13 +151,16 @@ class ReadOfBoth implements ReadWaiter {
   }
 }
 
-/** The policy that the asking node found for a forwarded request. */
+/** Returns the policy that the sender determined for a forwarded request. */
 function policyOfHead({ r, w, strict, siblings, siblingsError, ttlMs }: ForwardHead): Policy {
   if (!siblings) return { r, w, strict, ttlMs };
   return { r, w, strict, ttlMs, conflicts: 'siblings', siblingsRead: siblingsError ? 'error' : 'newest' };
 }
 
-/** @throws CodedError `protocol` for a flush with the stamp of siblings: those of flushes are issued. */
+/**
+ * @throws CodedError `protocol` if a flush mark is a synthetic timestamp of siblings, instead of an issued
+ *   one
+ */
 function checkFlush(stamp: Stamp): void {
   if (isMade(stamp)) throw new CodedError('protocol', 'none', 'a flush with the made stamp of siblings');
 }
@@ -164,8 +173,8 @@ export class PeerHandler implements MessageHandler<Link> {
   readonly #handedOver: (slot: number) => void;
 
   /**
-   * @param handlers those that take the messages of families
-   * @param handedOver is told of the slot of each row that another node kept for this one, before it is stored
+   * @param handlers the handlers of the message families
+   * @param onHandoff called with the slot of each row that arrives by hinted handoff, before it is stored
    */
   constructor(
     context: NodeContext,
@@ -203,32 +212,33 @@ export class PeerHandler implements MessageHandler<Link> {
     const { readiness, plans, records, replica } = this.#context;
     const slot = rowKeySlot(rowKey);
     const plan = plans.of(slot);
-    // Who asks may go by the epoch before ours or after it: an owner by either list answers as one.
+    // The sender may be one epoch ahead or behind, so a member of either replica set answers as a replica.
     const held = plan.selfIsTarget ? rowKey : undefined;
     const owed = new OwedRead(this.#context, link, id, stampOnly, stamp, held);
     if (!plan.selfIsTarget && !strict) {
-      // A stand-in answers from what it keeps for the replicas.
+      // A fallback node answers from its hints.
       this.#context.hints.read(rowKey, plan.replicas, owed);
     } else if (!plan.selfIsTarget) {
-      // What an owner of long ago still holds makes no quorum.
+      // The leftover rows of a former replica must not count towards a strict quorum.
       this.#refuse(link, id, 'unavailable');
       return;
     } else if (!readiness.isWhole && !readiness.mayAnswer(slot, strict)) {
       this.#refuse(link, id, 'unavailable');
       return;
     } else if (strict && !asLeader && records.isOpen(rowKey)) {
-      // A write that is decided may not be among the rows yet: whoever leads the slot knows.
+      // The key is in an accepted record that may be committed but is not applied yet. Only the leader can
+      // answer.
       this.#refuse(link, id, 'unavailable');
       return;
     } else if (plan.selfIsReplica || strict) {
-      // Mostly both have the same, and its value need not be read.
+      // Fast path: the timestamps usually match, and the value need not be read.
       if (isHeadEnough && replica.holdsStamp(rowKey, stamp)) owed.local(undefined, stamp, undefined);
       else replica.read(rowKey, owed);
     } else {
-      // In the epoch before, this node may have been a stand-in.
+      // This node may have been a fallback node in the previous epoch.
       new ReadOfBoth(this.#context, rowKey, plan, owed).start();
     }
-    // Nearly all are answered by now, and need no look at the clock.
+    // Nearly all reads complete synchronously, and need not read the clock.
     if (!owed.isAnswered) owed.deadline = this.#context.now() + timeoutMs;
   }
 
@@ -241,7 +251,7 @@ export class PeerHandler implements MessageHandler<Link> {
     this.#store(horizon, link, id, rowKey, row);
   }
 
-  /** @param base the stamp of the row that it was made from, where the writer says so */
+  /** @param base the timestamp of the row from which this one was derived, if the writer sent it */
   #store(horizon: number, link: Link, id: number, rowKey: ByteString, row: Row, base?: Stamp): void {
     const context = this.#context;
     if (!isRowKey(rowKey) || row.length < ROW_HEADER_BYTES) {
@@ -423,7 +433,10 @@ export class PeerHandler implements MessageHandler<Link> {
     });
   }
 
-  /** Whether a peer still waits: its time is not over, and the pipe to it is the same. */
+  /**
+   * Returns a function that checks whether the peer still waits: the deadline has not passed and the
+   * connection is the same.
+   */
   #wanted(link: Link, timeoutMs: number): () => boolean {
     const generation = link.generation;
     const deadline = this.#context.now() + timeoutMs;

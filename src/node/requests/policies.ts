@@ -1,8 +1,8 @@
 /**
- * The policies in force at this node: the rules of the configuration, and over them those set at run time.
+ * The effective policies of this node: the configured rules, overridden by those set at run time.
  *
- * The table in force (`PolicyTable`) never changes; a new one is made aside and replaces it as a whole. A request goes
- * by the policy it began with.
+ * A `PolicyTable` is immutable, and a change replaces it atomically. A request keeps the policy that it
+ * started with.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -16,16 +16,19 @@ import type { PolicyEntry } from '../api/api.ts';
 import type { PoliciesStatus } from '../api/status.ts';
 
 export class Policies {
-  /** Those of the configuration. */
+  /** The rules from the configuration. */
   readonly #configured: PolicyTable;
-  /** In force. */
+  /** The effective rules. */
   #table: PolicyTable;
   #document: PolicyDocument = PolicyDocument.EMPTY;
-  /** The W that a flush has to suit: the greatest of the default, and of the prefixes for which R+W>N. */
+  /** The greatest W that a flush must satisfy, among the default policy and the prefixes with R+W>N. */
   flushW = 1;
-  /** The least of the same: so few may have acknowledged a write that must not outlive the flush. */
+  /**
+   * The smallest W among the same policies: a write that must not survive a flush may be on this few
+   * replicas.
+   */
   flushWLeast = 1;
-  /** What requests that override part of a policy came to: by the override, then by the policy below it. */
+  /** Caches merged policies, by override and then by the key's own policy. */
   #overridden: WeakMap<Policy, WeakMap<Policy, Policy>> = new WeakMap();
 
   constructor(configured: PolicyTable) {
@@ -34,7 +37,7 @@ export class Policies {
     this.#hangUp(configured);
   }
 
-  /** Of keys without a rule, and of what concerns no key. */
+  /** The policy for keys without a rule, and for requests without a key. */
   get fallback(): Policy {
     return this.#table.fallback;
   }
@@ -44,16 +47,16 @@ export class Policies {
   }
 
   /**
-   * The fewest replicas that a write to the key was acknowledged by, as far as policies say: those of the
-   * configuration held before one was set at run time, and may again.
+   * Returns the smallest W under which the key may have been written. The configured policy counts too, since
+   * it applied before one was set at run time and may apply again.
    */
   leastW(key: ByteString): number {
     return Math.min(this.#configured.policyOf(key).w, this.#table.policyOf(key).w);
   }
 
   /**
-   * The policy of a request: what the override leaves open (conflicts, reads of siblings, expiry) is as the key's
-   * own policy says, so that who asks for another quorum does not by accident write over siblings.
+   * Returns the policy of a request. Fields that the override omits (conflicts, sibling reads, TTL) come from
+   * the key's own policy, so that asking for another quorum does not accidentally overwrite siblings.
    */
   of(key: ByteString, override: Policy | undefined): Policy {
     const own = this.#table.policyOf(key);
@@ -83,7 +86,7 @@ export class Policies {
     heard(this.notes);
   }
 
-  /** Hangs up what a document comes to; for requests that begin from now on. */
+  /** Applies a policy document to all requests that start from now on. */
   use(document: PolicyDocument): void {
     this.#document = document;
     this.notes = document.notes();
@@ -108,14 +111,14 @@ export class Policies {
     }
   }
 
-  /** There may be fewer replicas now than when it was set: then it asks for all of them. */
+  /** Caps R and W at N, which may have shrunk since the policy was set. */
   #possible(policy: Policy): Policy {
     const { n } = this.#configured;
     if (policy.r <= n && policy.w <= n) return policy;
     return { ...policy, r: Math.min(policy.r, n), w: Math.min(policy.w, n) };
   }
 
-  /** All in force, the default first, then by prefix. */
+  /** Returns all effective policies: the default first, then by prefix. */
   list(): readonly PolicyEntry[] {
     const entries = new Map<ByteString, PolicyEntry>();
     const { fallback, rules } = this.#configured;
@@ -130,7 +133,10 @@ export class Policies {
     return [...entries.values()].sort((a, b) => (a.prefix < b.prefix ? -1 : 1));
   }
 
-  /** How this node can be told from one that goes by others. For people: it takes some microseconds a policy. */
+  /**
+   * Returns fingerprints that reveal nodes with differing policies. For status reports only: it takes
+   * microseconds per policy.
+   */
   status(): PoliciesStatus {
     const rules = this.#document.rules().filter(({ prefix }) => !prefix.startsWith(NOTE_PREFIX));
     const { n } = this.#configured;
@@ -147,7 +153,10 @@ export class Policies {
   }
 }
 
-/** Whoever decides a linearizable write, a majority at least, has to meet one that knows of the flush. */
+/**
+ * Returns the W that a flush must satisfy. Every quorum that commits a linearizable write, at least a
+ * majority, must include a member that has the mark.
+ */
 export function flushWOf(policy: Policy, n: number): number {
   return isLinearizable(policy, n) ? Math.max(policy.w, Math.floor(n / 2) + 1) : policy.w;
 }

@@ -1,6 +1,6 @@
 /**
- * Reads of one key. A node that is a replica coordinates them itself; those of one key that arrive in one turn share one flight:
- * they are concurrent, so one answer is right for all.
+ * Single-key reads. A replica coordinates them itself; other nodes forward them. Reads of one key that arrive
+ * in the same event-loop iteration share a quorum read: they are concurrent, so one result is valid for all.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -37,7 +37,7 @@ import type { Updates } from './updates.ts';
 import { flushShown, shownRow, versionsShown } from './visible-value.ts';
 import { argumentsOfWhole, WHOLE_NAME, wholeOf } from './whole-collection.ts';
 
-/** Reads that share a flight share its deadline, so theirs must lie this close, milliseconds. */
+/** Reads share a quorum read only if their deadlines are this close, in milliseconds. */
 const sharedDeadlineMs = 20;
 
 export class Reads {
@@ -47,7 +47,7 @@ export class Reads {
   readonly #rounds: Rounds;
   readonly #strict: StrictSlots;
   readonly #updates: Updates;
-  /** Reads begun this turn, to be joined by others of the same key. */
+  /** The reads started in this iteration, which other reads of the same key may join. */
   #shared: Map<RowKey, ReadFlight> = new Map();
 
   constructor({ context, policies, admission, rounds, strict }: RequestParts, updates: Updates) {
@@ -59,16 +59,16 @@ export class Reads {
     this.#updates = updates;
   }
 
-  /** Later reads must not share what was begun before. */
+  /** Stops sharing: a later read must not use a quorum read that started before it. */
   turnEnded(): void {
     // Not `clear`: see `young-map.ts`.
     if (this.#shared.size > 0) this.#shared = new Map();
   }
 
   /**
-   * Reads a key: the live row, siblings as the one value that the policy shows.
-   * @param raw the row as it is, dead or not, with all its siblings: for a peer that forwarded the request
-   *   (`forwarded`), and for `readVersions`
+   * Reads a key's live row. Siblings are resolved to one value as the policy specifies.
+   * @param raw return the stored row, live or not, with all siblings: for forwarded reads and for
+   *   `readVersions`
    */
   read(
     key: ByteString,
@@ -147,18 +147,18 @@ export class Reads {
     this.read(key, options, false, show, true);
   }
 
-  /** Answers a reader with what it asked to see of a row. */
+  /** Answers with the raw or the visible row. */
   #show(rowKey: RowKey, policy: Policy, raw: boolean, row: Row | undefined, done: ReadDone): void {
     answerWith(done, () => {
       if (!raw) return shownRow(this.#context, rowKey, row, policy);
-      // Who forwarded the request may not have heard of the flush.
+      // The forwarding node may not know of the flush.
       return row === undefined
         ? row
         : withoutFlushed(rowKey, row, flushShown(this.#context, rowKey, row, policy));
     });
   }
 
-  /** Coordinates a read here, or joins an equal one of this turn. */
+  /** Starts a quorum read, or joins an equivalent one from this iteration. */
   #readByQuorum(
     rowKey: RowKey,
     plan: Plan,
@@ -201,7 +201,10 @@ export class Reads {
     return row;
   }
 
-  /** The live row, or null, if one replica is enough and this one is ready: no flight at all. */
+  /**
+   * Fast path for when the local replica is a quorum by itself. Returns the live row, null if there is none,
+   * or undefined if the path does not apply.
+   */
   #readHere(rowKey: RowKey, plan: Plan, policy: Policy, isBrief = false): Row | null | undefined {
     const context = this.#context;
     const { length } = plan.replicas;
@@ -217,7 +220,7 @@ export class Reads {
       return undefined;
     }
     if (row !== undefined && isSiblingsRow(row)) return undefined;
-    // The clock is looked at only for a row that can expire.
+    // Read the clock only if the row can expire.
     const lasting = row !== undefined && rowExpireAt(row) === 0;
     return isRowLive(row, lasting ? 0 : context.wall()) ? row : null;
   }
@@ -242,8 +245,8 @@ export class Reads {
   }
 
   /**
-   * A strict read that too few replicas could answer, perhaps because a write of the key is being decided: whoever leads the
-   * slot knows.
+   * Retries a linearizable read as a read-only batch at the slot's leader. The quorum read may have failed
+   * because replicas hold the key in an unapplied record. See "Reads" in docs/internals/consensus.md.
    */
   #readLed(key: ByteString, rowKey: RowKey, policy: Policy, deadline: number, done: ReadDone): void {
     const context = this.#context;
@@ -270,7 +273,7 @@ export class Reads {
   }
 }
 
-/** Answers with what a row says, or with why it cannot be read: a peer may have made it up. */
+/** Answers with the result of `decode`, or with its error, since a row from a peer may be malformed. */
 function answerWith<T>(
   done: (error: CodedError | undefined, answer: T | undefined) => void,
   look: () => T | CodedError | undefined,

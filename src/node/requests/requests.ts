@@ -1,8 +1,8 @@
 /**
- * Requests on one key: check them, find their replicas, and coordinate here or send them on.
+ * The entry point for key requests: admits them, finds their replicas, and coordinates or forwards them.
  *
- * Unless the policy is strict, a node that is no replica coordinates too, when no replica can be reached
- * or those that can find too few others: it may see nodes that they do not.
+ * With a sloppy quorum, a node that is not a replica also coordinates if no replica is reachable, or if the
+ * reachable ones lack a quorum. It may reach nodes that they cannot.
  */
 
 import type { RowKey } from '../../rows/key.ts';
@@ -22,7 +22,7 @@ export class Requests {
   readonly updates: Updates;
   readonly #rounds: Rounds;
 
-  /** @param wake asks for the end of the turn */
+  /** @param wake schedules a callback at the end of the event-loop iteration */
   constructor(
     context: NodeContext,
     policies: Policies,
@@ -38,13 +38,13 @@ export class Requests {
     this.reads = new Reads(parts, this.updates);
   }
 
-  /** Call at the end of each turn: begins the rounds. */
+  /** Starts the queued update batches. Call this at the end of each event-loop iteration. */
   turnEnded(): void {
     this.reads.turnEnded();
     this.#rounds.turnEnded();
   }
 
-  /** Told of every row that changes in storage. */
+  /** Called for every row that changes in storage. */
   rowChanged(rowKey: RowKey): void {
     this.#rounds.deferred.rowChanged(rowKey);
   }

@@ -1,10 +1,10 @@
-/** The limit of a pair, where a value is about to be written (`limits.pairBytesMax`). */
+/** Enforces the size limit of a key and its value (`limits.pairBytesMax`) before a write. */
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { KIND_TOMBSTONE, type RowBody } from '../../rows/row.ts';
 
-/** The error for a pair above the limit, or undefined. */
+/** Returns an error if the key and value together exceed the limit. */
 export function pairError(key: ByteString, body: RowBody, pairBytesMax: number): CodedError | undefined {
   const size = key.length + body.value.length;
   if (size <= pairBytesMax || body.kind === KIND_TOMBSTONE) return undefined;

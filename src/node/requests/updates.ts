@@ -1,7 +1,9 @@
 /**
- * Updates of one key (INCR, SET NX) and programs over several of a slot: what decides by what is there.
+ * Routes read-modify-write requests: single-key updates (INCR, SET NX) and transactions over keys of one
+ * slot.
  *
- * They go to the first live replica in ring order, so that those of one slot meet at one place, and wait there for its round.
+ * They go to the slot's first live replica in ring order, which serializes them, and join its next update
+ * batch. For linearizable keys, this is step 1 of the write path in docs/internals/consensus.md.
  */
 
 import type { ByteString, ByteWriter } from '../../base/bytes.ts';
@@ -28,19 +30,19 @@ import { type ForwardDone, ForwardFlight } from './forwarded-request.ts';
 import type { Policies } from './policies.ts';
 import { WHOLE, WHOLE_NAME } from './whole-collection.ts';
 
-/** Arguments of one update, together: far below what a frame may hold. */
+/** The limit on the total size of an update's arguments, well below the frame limit. */
 const argumentBytesMax = 8 * 1024 * 1024;
 
-/** Programs that embed a node name their updates as they like: none is called so. */
+/** Reserved: it must not collide with the update names of embedding applications. */
 const finishName = '@finish';
-/** Looks at nothing and writes nothing: a round in which the lead of a slot does what is left to do. */
+/** An empty transaction. Its batch makes the leader supersede the slot's unfinished record. */
 const finish: Program = { keysOf: () => [], run: () => null };
 const ownPrograms: ReadonlyMap<string, Program> = new Map([
   [finishName, finish],
   [WHOLE_NAME, WHOLE],
 ]);
 
-/** What updates and programs are called between nodes. */
+/** The update and transaction functions, by the names that nodes use to forward them. */
 export type UpdateTable = Pick<ReadonlyMap<string, UpdateFunction | Program>, 'get'>;
 
 export class Updates {
@@ -62,7 +64,9 @@ export class Updates {
     strict.isAlwaysLed = (rowKey) => isSerial(policies.policyOf(rowKeyUserKey(rowKey)), context.n);
   }
 
-  /** Has what was left in the record of a slot decided, and its owners told. */
+  /**
+   * Asks the slot's leader to commit whatever an unfinished record left pending, and to notify the replicas.
+   */
   #finish(rowKey: RowKey, done: () => void): void {
     const context = this.#context;
     const majority = Math.floor(context.n / 2) + 1;
@@ -101,7 +105,7 @@ export class Updates {
     } else if (forwarded) {
       done(notAReplica('fail'), null, undefined);
     } else {
-      // Without any replica the first stand-in is where updates of the slot meet.
+      // If no replica is live, the first fallback node serializes the slot's updates.
       const targets = alone
         ? plan.standIns.slice(0, 1)
         : plan.replicas.filter((id) => plan.remotesLive.includes(id));
@@ -123,12 +127,12 @@ export class Updates {
   }
 
   /**
-   * The policy of each key that a program touches, from that of the first: if it is the first key's own, then each key
-   * goes by its own; else it was said for the request, and holds for all.
+   * Returns a function that gives the policy of each key in a transaction. If `policy` is the first key's
+   * own, each key uses its own. Otherwise it is a per-request override and applies to all keys.
    *
-   * What it gives throws for a key that is linearizable where the first is not, or the other way round: only who leads a
-   * slot may change the former, and others may change the latter meanwhile. What it gave once it gives again, though a policy
-   * is set or the owners change before the program runs.
+   * The function throws if linearizable and other keys are mixed: only the leader may change the former,
+   * while other nodes may change the latter concurrently. Its results are memoized, so they stay fixed if
+   * policies or replicas change before the transaction runs.
    */
   #policiesFrom(first: ByteString, policy: Policy, slot: number): (key: ByteString) => Policy {
     const override = overrideOf(policy, this.#policies.policyOf(first));
@@ -178,13 +182,13 @@ export class Updates {
     }
   }
 
-  /** Another node is to carry out what this one was about to. */
+  /** Forwards an update that was redirected to another node. */
   #sendOn(update: Update, other: NodeId): void {
     this.#forward(update, [other], (error, _row, reply, progress) => update.done(error, reply, progress));
   }
 }
 
-/** An update or program that was admitted. */
+/** An admitted update or transaction. */
 interface Update extends UpdateCall {
   readonly known: UpdateFunction | Program;
   readonly key: ByteString;
@@ -195,8 +199,9 @@ interface Update extends UpdateCall {
 }
 
 /**
- * What a request overrode to arrive at `policy` for a key whose own is `own`; undefined for nothing. The default TTL and the conflict rule
- * that it inherited from that key must not spread to the other keys of a program.
+ * Returns the override that turned a key's `own` policy into `policy`, or undefined if there is none. A
+ * default TTL or conflict rule that was inherited from that key must not spread to the transaction's other
+ * keys.
  */
 function overrideOf(policy: Policy, own: Policy): Policy | undefined {
   if (isSamePolicy(policy, own)) return undefined;
@@ -210,14 +215,15 @@ function overrideOf(policy: Policy, own: Policy): Policy | undefined {
 }
 
 /**
- * The default timeout suits a request for one key. A program of thousands of keys would miss it on a busy node, after it has sent its
- * writes: so it gets a millisecond more for each argument beyond the first 256, up to ten seconds.
+ * The default timeout suits single-key requests. On a busy node, a transaction with thousands of keys would
+ * time out after sending its writes. So it gets one more millisecond per argument beyond the first 256, up to
+ * ten seconds.
  */
 function extraTimeMs({ timeoutMs }: RequestOptions, { length }: readonly Uint8Array[]): number {
   return timeoutMs !== undefined || length <= 256 ? 0 : Math.min(length - 256, 10_000);
 }
 
-/** What an update or program does, with its arguments. */
+/** Binds an update or transaction function to its arguments. */
 function programOf(
   known: UpdateFunction | Program,
   key: ByteString,
@@ -240,7 +246,7 @@ function programOf(
   return { keys: [key], run };
 }
 
-/** The error for an update that this node does not know, or undefined. */
+/** Returns an error if this node does not know the update. */
 function unknownError(
   known: UpdateFunction | Program | undefined,
   operation: string,
@@ -250,7 +256,7 @@ function unknownError(
   return new CodedError('unsupported', 'fail', message);
 }
 
-/** The error for arguments that no frame should carry, or undefined. */
+/** Returns an error if the arguments are too large for a frame. */
 function argumentsError(args: readonly Uint8Array[]): CodedError | undefined {
   let size = 0;
   for (const arg of args) size += arg.length;

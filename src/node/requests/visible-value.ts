@@ -1,6 +1,6 @@
 /**
- * What a request that knows one value a key makes of one that may have several: reads and updates of Redis
- * commands, the flush that they go by, and the expiry that a policy gives to what is written without one.
+ * Derives what a client sees from a stored row: which sibling single-value commands return, and which flush
+ * mark applies. Also applies a policy's default TTL to writes.
  */
 
 import { CodedError } from '../../base/errors.ts';
@@ -18,8 +18,9 @@ export function isSiblingsPolicy(policy: Policy): boolean {
 }
 
 /**
- * The flush by which a reader is shown a row. A linearizable read whose quorum answered with the row came before the flush that kills it:
- * this node may be the only one that knows of it yet.
+ * Returns the flush mark to apply to a row that was read. A linearizable read whose quorum returned the row
+ * is ordered before a flush that deletes it, because this node may be the only one that knows of the flush
+ * yet.
  */
 export function flushShown(
   { replica, n }: NodeContext,
@@ -32,8 +33,8 @@ export function flushShown(
 }
 
 /**
- * The row of the one value that is shown: of siblings the newest by the clock, or the error `siblings` where the
- * policy says so. Undefined if nothing is alive.
+ * Returns the row that a single-value read sees, or undefined if nothing is live. Among siblings that is the
+ * newest by timestamp, or a `siblings` error if the policy says so.
  */
 export function shownRow(
   context: NodeContext,
@@ -58,7 +59,7 @@ function siblingsError(count: number): CodedError {
   return new CodedError('siblings', 'none', message);
 }
 
-/** All versions of a row that are alive, and the context of who has seen them. */
+/** Returns all live versions of a row, and their causal context. */
 export function versionsShown(
   context: NodeContext,
   rowKey: RowKey,
@@ -80,8 +81,8 @@ export function versionsShown(
 }
 
 /**
- * A new value as it is written: without an expiry of its own it gets that of the policy. Not for what goes on from the
- * value that was there (INCR, PERSIST): that is as it is.
+ * Applies the policy's default TTL to a new value that has no expiry. Not for values derived from the
+ * existing one (INCR, PERSIST).
  */
 export function withDefaultExpiry(body: RowBody, policy: Policy, wall: number): RowBody {
   const { ttlMs } = policy;

@@ -1,6 +1,5 @@
 /**
- * A large collection as a whole, for a node that does not coordinate it: its coordinator gives all names and values in one answer. Commands
- * are rather carried out there.
+ * Fetches an entire large collection from its coordinator in one reply, for a command that cannot run there.
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
@@ -11,13 +10,13 @@ import { bytesOfCollection, fillFrom } from '../../rows/collection-bytes.ts';
 import { STAMP_NONE } from '../../rows/row.ts';
 import type { Program } from '../api/api.ts';
 
-/** Programs that embed a node name their updates as they like: none is called so. */
+/** Reserved: it must not collide with the update names of embedding applications. */
 export const WHOLE_NAME = '@whole';
 
-/** It travels in one frame. */
+/** The reply must fit in one frame. */
 const bytesMax = 32 * 1024 * 1024;
 
-/** Its one argument is the key. */
+/** The transaction that encodes the collection. Its only argument is the key. */
 export const WHOLE: Program = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key]) {
@@ -34,7 +33,7 @@ export function argumentsOfWhole(key: ByteString): Uint8Array[] {
   return [bytesOf(key)];
 }
 
-/** What `WHOLE` replied. */
+/** Decodes the reply of `FETCH_COLLECTION`. */
 export function wholeOf(reply: Uint8Array): Collection {
   const collection = new Collection(emptySet(), 0, STAMP_NONE);
   collection.mayPart = true;

@@ -1,5 +1,6 @@
 /**
- * Writes of one key that look at nothing first. A node that is a replica coordinates them itself, and one that is none sends them on.
+ * Blind single-key writes. A replica coordinates them itself; other nodes forward them. Writes of
+ * linearizable keys go to the slot's leader.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -28,7 +29,7 @@ import { nextStamp, WriteFlight } from './quorum/quorum-write.ts';
 import { pairError } from './size-limit.ts';
 import { isSiblingsPolicy, withDefaultExpiry } from './visible-value.ts';
 
-/** How far a write has come that nobody else is to hold. */
+/** The progress of a write to a sole replica. */
 const storedHere: WriteProgress = { acknowledgements: 1, settled: true };
 
 export class Writes {
@@ -60,7 +61,9 @@ export class Writes {
     return progress;
   }
 
-  /** Stores the row at once where this node is its one owner, and nothing is to be looked at first: no flight at all. */
+  /**
+   * Fast path: stores the row synchronously if this node is its only replica and nothing must be read first.
+   */
   #writeHere(rowKey: RowKey, body: RowBody, plan: Plan, policy: Policy): WriteProgress | undefined {
     const context = this.#context;
     if (plan.targets.length > 1 || !plan.selfIsReplica) return undefined;
@@ -105,7 +108,8 @@ export class Writes {
       return;
     }
     const alone = plan.remotesLive.length === 0 && this.#admission.canStandIn(plan, policy, policy.w);
-    // What a replica holds is the ground for a sibling: one that may have forgotten something must not lay it.
+    // A sibling is built on the local row, so a replica that may have lost data must not coordinate the
+    // write.
     const grounded = seen === undefined || context.readiness.mayAnswer(rowKeySlot(rowKey), false);
     const isOther = plan.selfIsTarget && !plan.selfIsReplica;
     const may = plan.selfIsReplica ? grounded : forwarded ? isOther : alone;
@@ -134,7 +138,10 @@ export class Writes {
     }
   }
 
-  /** A write of a key whose slot is led: there it waits for its round like any update. */
+  /**
+   * Routes a linearizable write to the slot's leader, where it joins the next batch (step 1 of the write path
+   * in docs/internals/consensus.md).
+   */
   #writeLed({ key, rowKey, body, policy, deadline, forwarded, done }: LedWrite): void {
     const context = this.#context;
     const slot = rowKeySlot(rowKey);
@@ -174,7 +181,7 @@ interface LedWrite {
   readonly done: WriteDone;
 }
 
-/** For a write under `siblings` at a replica that is not ready: another may. */
+/** Returns the error for a write under `siblings` at a replica that is not ready. Another replica may be. */
 function notGrounded(): CodedError {
   const message = 'this replica is just starting, or being made whole; nothing was written; use another node';
   return new CodedError('unavailable', 'fail', message);

@@ -1,9 +1,9 @@
 /**
- * The incarnation of a start: a number that every start of the process raises, stored before anything is
- * said in its name, so that what was said of an earlier run is never taken for the present one.
+ * The node's incarnation number. Every start increments it and stores it before using it, so that gossip
+ * about an earlier process is never mistaken for the current one.
  *
- * A node whose disk was lost begins again at one; its peers remember a higher number and tell it, and it goes above
- * that (`src/membership/gossip-list.ts`).
+ * A node that lost its disk starts again at 1. Its peers report the higher number that they remember, and it
+ * moves past that (`src/membership/gossip-list.ts`).
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -17,9 +17,8 @@ import { META_PREFIX } from '../../rows/key.ts';
 export const bootNumberKey: ByteString = `${META_PREFIX}incarnation`;
 
 /**
- * Raises the stored incarnation; `done` with this start's one when it is durable, or with the error of
- * the storage that does not grant it.
- * @throws CodedError when storage cannot be read.
+ * Increments the stored incarnation. Calls `done` once it is durable, or with the storage error.
+ * @throws CodedError if storage cannot be read
  */
 export function raiseBootNumber(
   storage: Storage,
@@ -27,7 +26,7 @@ export function raiseBootNumber(
   done: (error: CodedError | undefined, incarnation: number) => void,
 ): void {
   const stored = storage.get(bootNumberKey);
-  // A note of another length is damaged: the peers know better, and tell.
+  // A record of another length is corrupt. The peers will report the right number.
   const last = stored?.length === 6 ? readU48(stored, 0) : 0;
   const incarnation = bootNumberOfStart(last);
   const note = new Uint8Array(6);

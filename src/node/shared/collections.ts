@@ -1,4 +1,7 @@
-/** What rounds ask of the large collections that their node coordinates (`src/node/collections/open-collections.ts`). */
+/**
+ * The interface through which update batches use large collections.
+ * `src/node/collections/open-collections.ts` implements it.
+ */
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
@@ -12,49 +15,64 @@ import type { RowVersions } from '../../rows/siblings.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { ServedByOther } from './served-by-other.ts';
 
-/** The head of a collection, as a quorum answered it. */
+/** A collection's head row, as read from a quorum. */
 export interface Head {
   readonly rowKey: RowKey;
   readonly row: Row | undefined;
   readonly versions: RowVersions;
 }
 
-/** Rows that are written and may not be among those of this replica yet. */
+/** Returns the rows that are written but may not be applied on this replica yet. */
 export type Pending = () => ReadonlyMap<RowKey, Row>;
 
-/** How a round reads rows. */
+/** Reads part rows on behalf of a batch. */
 export interface PartReader {
   readonly policy: Policy;
-  /** Monotonic time. */
+  /** Monotonic milliseconds. */
   readonly deadline: number;
   read(rowKey: RowKey, done: (error: CodedError | undefined, row: Row | undefined) => void): void;
 }
 
 export interface Collections extends FamilyHandler {
-  /** Told of parts that a collection left behind: the row key of its head, and their series. */
+  /** Called when a write abandons a series of parts, with the key of the head row. */
   onLeft: ((head: RowKey, series: ByteString) => void) | undefined;
-  /** Whether a collection may lie in several rows: this node is to have them all, and they are not to go one by one. */
+  /**
+   * Returns true if a collection may be split into parts. That requires this node to be a replica, and
+   * storage not to evict rows individually.
+   */
   mayPart(rowKey: RowKey): boolean;
-  /** The row of a part is another one. @param isLost storage did not take what was there */
+  /**
+   * Reports that a part row has changed.
+   * @param isLost true if storage failed to store the previous change
+   */
   partChanged(rowKey: RowKey, isLost?: boolean): void;
-  /** The collection under a head, if all of it is known here. @throws CodedError if a part is damaged */
+  /**
+   * Returns the collection of a head row if it is completely cached.
+   * @throws CodedError if a part is corrupt
+   */
   take(head: Head, pending?: Pending): Collection | undefined;
-  /** Finds out all there is to know of a collection. */
+  /** Loads a collection completely, fetching parts from other replicas if necessary. */
   open(
     head: Head,
     pending: Pending | undefined,
     reader: PartReader,
     done: (error: CodedError | undefined) => void,
   ): void;
-  /** A collection was written: if it was kept in mind, it is as it is now. */
+  /** Reports that a collection was written, so that its cached copy stays current. */
   wrote(rowKey: RowKey, collection: Collection, head: Row): void;
-  /** Why this node does not carry out updates of a slot now: it still reads a large collection that another one has in mind. */
+  /**
+   * Returns a redirect if this node is still loading a large collection of the slot that another node has
+   * cached.
+   */
   elsewhere(slot: number): ServedByOther | undefined;
-  /** What was written of a collection may have come to nothing. */
+  /** Evicts a collection whose write may have failed. */
   forget(rowKey: RowKey): void;
 }
 
-/** What is held of a row, and what is written of it and not among the rows yet. @throws CodedError if the row is damaged */
+/**
+ * Returns the local row merged with its pending row.
+ * @throws CodedError if the row is corrupt
+ */
 export function newestOf(replica: Replica, rowKey: RowKey, pending: Row | undefined): Row | undefined {
   const held = replica.held(rowKey);
   if (pending === undefined || replica.isFlushed(rowKey, pending)) return held;

@@ -1,8 +1,6 @@
-/**
- * The tally: counters the parts of a node raise as they go, since its start.
- */
+/** Event counters that a node's components increment, from the start of the process. */
 
-/** Counters the parts raise as they go; `NodeFigures` shows them. */
+/** Reported through `NodeFigures`. */
 export class NodeCounters {
   reads = 0;
   writes = 0;

@@ -1,5 +1,6 @@
 /**
- * Rows kept for members that are away, as requests use them. `src/node/handoff/hint-registry.ts` keeps them.
+ * The interface through which requests use hints: rows held for unavailable members.
+ * `src/node/handoff/hint-registry.ts` implements it.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -8,31 +9,31 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Row, Stamp } from '../../rows/row.ts';
 
-/** Told when what it waited for is durable, or why it is not. */
+/** Notified when a hint is durable or has failed. */
 export interface HintWaiter {
   stored(error: CodedError | undefined): void;
 }
 
-/** Told what is held of a row. */
+/** Receives the result of `Hints.read`. */
 export interface HintReader {
   local(error: CodedError | undefined, stamp: Stamp, row: Row | undefined): void;
 }
 
 export interface Hints {
-  /** No hints are kept, for anybody. */
+  /** True if no hints are held for any member. */
   readonly isEmpty: boolean;
-  /** Keeps a row for a member; `waiter` hears when it is durable, or why it is refused. */
+  /** Stores a hint with a row for a member. `waiter` is notified when it is durable or refused. */
   accept(id: NodeId, rowKey: RowKey, row: Row, waiter: HintWaiter): void;
-  /** Notes that a member lacks a row that this node holds as a replica. */
+  /** Stores a reference hint: a member lacks a row that this node holds as a replica. */
   refer(id: NodeId, rowKey: RowKey, time: number): void;
   /**
-   * Tells `out` the greatest row kept here for anybody, once that is durable; the stamp of none if none.
-   * @param replicas whose hints there may be, for the time in which they are not read back yet
+   * Passes `out` the newest hinted version of a row once it is durable, or `STAMP_NONE` if there is none.
+   * @param replicas the members whose hints to check while the hints are still being loaded
    */
   read(rowKey: RowKey, replicas: readonly NodeId[], out: HintReader): void;
   /**
-   * What is kept of a row for anybody, merged, durable or not; undefined for none.
-   * @throws CodedError when one is damaged
+   * Returns the merge of all hints for a row, durable or not; undefined if there are none.
+   * @throws CodedError if a hint is corrupt
    */
   held(rowKey: RowKey, replicas: readonly NodeId[], keys?: ByteString[]): Row | undefined;
 }

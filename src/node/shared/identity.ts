@@ -1,13 +1,13 @@
 /**
- * Identity: the actor that this node writes as, and the stamps it may issue.
+ * The node's identity as a writer: its actor, and the timestamps that it may issue.
  *
- * A dot (actor, counter) must never be issued twice, so counters are reserved durably in blocks before
- * they are used, and a restart begins above the reserved block. The clock's high-water mark is stored
- * with every batch, so that stamps go on upwards after a restart even if the wall clock went back.
+ * A dot (actor, counter) must never be issued twice. So counters are reserved durably in blocks before use,
+ * and a restart begins above the reserved block. The HLC's high-water mark is stored with every write batch,
+ * so that timestamps keep increasing after a restart even if the wall clock went back.
  *
- * Both are also how a node proves that its disk is the one it had (`disk-loss-detector.ts`): a disk that was lost,
- * or came back from an older copy, stands at a lower mark than peers remember. Then the node takes a new
- * actor, and its *generation*, the number of times that happened, goes up.
+ * Both also detect data loss (`disk-loss-detector.ts`): a disk that was replaced or restored from an older
+ * copy has a lower mark than the peers remember. The node then takes a new actor and increments its
+ * *generation*.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -27,17 +27,17 @@ import { encodeStamp, stampLogical, stampTime } from '../../rows/row.ts';
 export const identityKey: ByteString = `${META_PREFIX}identity`;
 const clockKey: ByteString = `${META_PREFIX}clock`;
 
-/** Counters reserved at a time. Renewed when half are used. */
+/** The number of counters reserved at a time. The next block is reserved when half are used. */
 const reservationSize = 1 << 20;
 
-/** A start begins up to so many blocks further on; a power of two. There are 2^28 blocks. */
+/** A restart skips a random number of blocks below this power of two. There are 2^28 blocks. */
 const blocksSkippedMax = 1 << 12;
 
-/** Actor, reservation and generation. */
+/** The size of the identity record: actor, reservation and generation. */
 const identityBytes = 16;
-/** The mark. */
+/** The size of the clock record: the high-water mark. */
 const clockBytes = 8;
-/** The mark and the timestamp offset, where that is not zero. */
+/** The size of the clock record with a non-zero timestamp offset. */
 const clockWithOffsetBytes = 20;
 
 const markNone: HlcReading = { time: 0, logical: 0 };
@@ -46,12 +46,12 @@ function readMark(note: Uint8Array): HlcReading {
   return { time: readU48(note, 0), logical: (note[6]! << 8) | note[7]! };
 }
 
-/** Which of two readings is greater: negative if `a` is less. */
+/** Compares two HLC readings. Returns a negative number if `a` is earlier. */
 export function compareMarks(a: HlcReading, b: HlcReading): number {
   return a.time - b.time || a.logical - b.logical;
 }
 
-/** The clock note as found. `damaged`: there is one, and it fails its checksum. */
+/** The stored clock record. `damaged` means that it exists but fails its checksum. */
 interface ClockFound {
   readonly mark: HlcReading;
   readonly damaged: boolean;
@@ -68,7 +68,7 @@ function clockFound(storage: Pick<Storage, 'get'>): ClockFound {
   return { ...found, offset: { ms: readU48(body, 8), since: readU48(body, 14) } };
 }
 
-/** What the identity note says; undefined if it is damaged. */
+/** Decodes the identity record. Returns undefined if it is corrupt. */
 function readIdentity(note: Uint8Array): { actor: number; reserved: number; generation: number } | undefined {
   const body = unsealed(note, identityBytes);
   if (body === undefined) return undefined;
@@ -76,39 +76,44 @@ function readIdentity(note: Uint8Array): { actor: number; reserved: number; gene
 }
 
 /**
- * The clock's high-water mark as stored with the last batch: no row in storage is stamped above it, since
- * a row is observed before it is stored. All zero for an empty storage; undefined if it cannot be read.
+ * Returns the high-water mark stored with the last write batch: all zero for empty storage, and undefined if
+ * it is corrupt. No stored row has a greater timestamp, since rows are observed before they are stored.
  */
 export function clockMark(storage: Storage): HlcReading | undefined {
   const { mark, damaged } = clockFound(storage);
   return damaged ? undefined : mark;
 }
 
-/** What the disk said of its own past when it was opened. */
+/** The identity that was found on disk at startup. */
 export interface OpenedIdentity {
-  /** There was no identity on it: it was never used, or it was lost. */
+  /** True if the disk had no identity: it is new, or its data was lost. */
   readonly isNew: boolean;
-  /** A note of it fails its checksum. */
+  /** True if the identity or clock record fails its checksum. */
   readonly isDamaged: boolean;
   readonly generation: number;
   readonly actor: number;
   /** Counters below this may have been issued. */
   readonly reserved: number;
-  /** Every row on it is stamped at or below this. */
+  /** No row on the disk has a greater timestamp. */
   readonly mark: HlcReading;
 }
 
 export class Identity {
-  /** 48 random bits, drawn when a data directory is new, and again when it lost data. */
+  /** 47 random bits, drawn for a new data directory and again after data loss. */
   actor = 0;
-  /** How often this node lost its disk, as far as is known. */
+  /** How many times this node is known to have lost data. */
   generation = 0;
   readonly hlc: Hlc = new Hlc();
-  /** Added to the wall clock to make timestamps. Stored with every batch, so no row is on disk without the offset it was accepted under. */
+  /**
+   * Added to the wall clock to make timestamps. Stored with every write batch, so no row is on disk without
+   * the offset under which it was accepted.
+   */
   readonly offset: TimestampOffset = new TimestampOffset();
-  /** Monotonic time at which the offset last rose in this run. */
+  /** The monotonic time at which this process last raised the offset. */
   offsetRaisedAt: number = Number.NEGATIVE_INFINITY;
-  /** The greatest timestamp in use outside rows, milliseconds, as of the last tick (`clock-recovery.ts`). */
+  /**
+   * The greatest timestamp in use outside rows as of the last tick, in milliseconds (`clock-recovery.ts`).
+   */
   timestampUsed = 0;
   opened: OpenedIdentity = {
     isNew: true,
@@ -118,28 +123,28 @@ export class Identity {
     reserved: 0,
     mark: markNone,
   };
-  /** Set when the peers were heard: stamps may be issued. */
+  /** True once the check for data loss against the peers has finished, so that timestamps may be issued. */
   isSettled = false;
-  /** Set when every other member told what it remembers of this node. */
+  /** True once every other member has reported its record of this node. */
   isAllTold = false;
-  /** The clock's mark in the last batch that is durable. */
+  /** The high-water mark in the last durable write batch. */
   markDurable: HlcReading = markNone;
   #markHanded: HlcReading = markNone;
   #counter = 0;
   /** Counters below this are reserved durably for `actor`. */
   #reserved = 0;
-  /** The same, once what was handed to the storage is durable. */
+  /** The same, including reservations that are submitted to storage but not durable yet. */
   #reservedHanded = 0;
   #reserving = false;
   #generationDurable = -1;
 
-  /** Reads the timestamp offset back. Call before any stored row is judged. */
+  /** Loads the timestamp offset. Call this before checking the timestamp of any stored row. */
   loadOffset(storage: Pick<Storage, 'get'>): void {
     const { offset } = clockFound(storage);
     if (offset !== undefined) this.offset.raise(offset.ms, offset.since);
   }
 
-  /** Reads the identity and the clock back, or draws a new actor. Nothing is stored yet. */
+  /** Loads the identity and the clock, or draws a new actor. Writes nothing. */
   open(storage: Storage, random: Random): void {
     const clock = clockFound(storage);
     const note = storage.get(identityKey);
@@ -147,8 +152,8 @@ export class Identity {
     this.actor = found?.actor ?? drawActor(random);
     this.generation = found?.generation ?? 0;
     const reserved = found?.reserved ?? 0;
-    // Not the next block but one further on: should this disk be an older copy and nobody be left to say so,
-    // the copy that was lost has hardly used the same one.
+    // Skip a random number of blocks. If this disk is an older copy and no peer can say so, the lost copy is
+    // unlikely to have used the same block.
     const blocksOn = reserved === 0 ? 0 : random.u32() & (blocksSkippedMax - 1);
     this.#counter = reserved + blocksOn * reservationSize;
     this.hlc.observe(clock.mark.time, clock.mark.logical);
@@ -162,12 +167,12 @@ export class Identity {
     };
   }
 
-  /** Reserves the first block of counters; `done` when they may be used. */
+  /** Reserves the first block of counters, and calls `done` when they may be used. */
   start(replica: Replica, done: (error?: CodedError) => void): void {
     this.#reserve(replica, this.#counter + reservationSize, done);
   }
 
-  /** A new actor, since this disk is not the one it was; `start` reserves its first counters. */
+  /** Draws a new actor after data loss. `start` then reserves its first counters. */
   renew(random: Random): void {
     this.actor = drawActor(random);
     this.#counter = 0;
@@ -175,24 +180,24 @@ export class Identity {
     this.#reservedHanded = 0;
   }
 
-  /** The first counters of the actor are reserved: it may issue stamps. */
+  /** True once the actor's first counters are reserved. */
   get isReserved(): boolean {
     return this.#reserved > 0;
   }
 
-  /** Actor and generation are durable as they are now: the others may remember them. */
+  /** True if the current actor and generation are durable, so that peers may record them. */
   get isDurable(): boolean {
     return this.isReserved && this.generation === this.#generationDurable;
   }
 
-  /** Counters that may have been issued durably end here. */
+  /** The exclusive end of the durably reserved counters. */
   get reserved(): number {
     return this.#reserved;
   }
 
-  /** Stores the identity (and with it the clock) once more, as it is now. */
+  /** Stores the current identity, and with it the clock. */
   note(replica: Replica, done: (error?: CodedError) => void): void {
-    // Not less than a reservation that is still on its way: this note would take it back.
+    // Include a reservation in progress, which this write would otherwise undo.
     const upTo = Math.max(this.#reserved, this.#reservedHanded, this.#counter);
     this.#store(replica, upTo, done);
   }
@@ -220,7 +225,7 @@ export class Identity {
     this.#reserving = true;
     this.#reservedHanded = upTo;
     this.#store(replica, upTo, (error) => {
-      // The reservation of an actor that was given up meanwhile is worth nothing.
+      // Ignore the reservation of an actor that has since been replaced.
       if (actor === this.actor) {
         this.#reserving = false;
         if (error === undefined) this.#reserved = upTo;
@@ -230,10 +235,10 @@ export class Identity {
   }
 
   /**
-   * The next stamp of this actor: greater than all it issued or observed.
-   * @param now the wall clock plus the offset, milliseconds
-   * @throws CodedError `unavailable` when the reserved counters are used up and storage does not
-   *   grant more, or while it is not known whether some were issued before.
+   * Issues the actor's next timestamp, which exceeds all that it has issued or observed.
+   * @param now the wall clock plus the offset, in milliseconds
+   * @throws CodedError `unavailable` if the reserved counters are used up, or the check for data loss has not
+   *   finished
    */
   next(now: number, replica: Replica): StampParts {
     if (this.#counter >= this.#reserved || !this.isSettled) {
@@ -253,25 +258,25 @@ export class Identity {
     return { time, logical, actor: this.actor, counter };
   }
 
-  /** Takes note of a stamp seen elsewhere. */
+  /** Advances the HLC past a timestamp from another node. */
   observe(stamp: Stamp): void {
     this.hlc.observe(stampTime(stamp), stampLogical(stamp));
   }
 
   /**
-   * Whether the disk is known to have all that this actor ever wrote: the actor was drawn in this run, or nobody
-   * remembers more of it than the disk does.
+   * True if the disk is known to hold everything that this actor ever wrote: either this process drew the
+   * actor, or no peer remembers more than the disk does.
    */
   get isContinued(): boolean {
     return this.isAllTold || this.opened.isNew || this.actor !== this.opened.actor;
   }
 
-  /** The highest reading issued or observed, as the stamp of nobody. */
+  /** Returns the highest HLC reading issued or observed, as a timestamp without an actor. */
   highest(): Stamp {
     return encodeStamp({ time: this.hlc.time, logical: this.hlc.logical, actor: 0, counter: 0 });
   }
 
-  /** The note that goes with every batch: the clock's high-water mark and the timestamp offset. */
+  /** Returns the metadata record for each write batch: the high-water mark and the timestamp offset. */
   clockNote(): StorageWrite {
     const { time, logical } = this.hlc;
     this.#markHanded = { time, logical };
@@ -287,24 +292,28 @@ export class Identity {
     return { key: clockKey, value: sealed(value) };
   }
 
-  /** The batch that the last `clockNote` went with is durable (one is under way at a time). */
+  /** Reports that the write batch with the last `clockRecord` is durable. Only one is in flight at a time. */
   committed(): void {
     this.markDurable = this.#markHanded;
   }
 }
 
-/** The greatest actor. */
 const actorMost = 2 ** 47 - 1;
 
-/** A new actor: 47 random bits. The 48th marks the made stamps of siblings (`src/rows/siblings.ts`). */
+/**
+ * Draws an actor: 47 random bits. The 48th marks the synthetic timestamps of siblings
+ * (`src/rows/siblings.ts`).
+ */
 export function drawActor(random: Random): number {
   return (random.u32() & 0x7fff) * 0x1_0000_0000 + random.u32();
 }
 
 /**
- * The actor that a node is where it leads a linearizable slot. The others are sent a round while it is written here, and remember its
- * changes of collections though a power failure may take them from this disk. Under the node's own actor that would be a lost disk.
- * Who leads knows all that was decided, so of this actor nothing need be remembered.
+ * Returns the separate actor under which a slot's leader changes collections.
+ *
+ * Followers receive a record while the leader is still storing it, so after a power failure they may hold
+ * changes that the leader's disk lacks. Under the node's own actor, that would look like data loss. A leader
+ * knows all committed writes, so peers need not track this actor.
  */
 export function leadingActorOf(actor: number): number {
   return actorMost - actor;

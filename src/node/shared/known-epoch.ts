@@ -1,4 +1,4 @@
-/** Which members know the epoch in force here, durably, as they say themselves. */
+/** Checks which members report that they have durably stored this node's current epoch. */
 
 import type { NodeId } from '../../ports/transport.ts';
 import type { NodeContext } from './context.ts';
@@ -8,7 +8,7 @@ export function knowsEpoch({ topology, links, now, self }: NodeContext, id: Node
   return id === self || (link !== undefined && links.view(link, now()).epoch >= topology.epoch);
 }
 
-/** Whether all members know it. This node does once its start is over. */
+/** Returns true if every member has. This node has once its startup is complete. */
 export function doAllKnowEpoch(context: NodeContext): boolean {
   return context.topology.members.every(({ id }) => knowsEpoch(context, id));
 }

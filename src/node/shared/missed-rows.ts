@@ -1,4 +1,4 @@
-/** The hint that a replica keeps for another one that missed a write. */
+/** Creates the hint for a replica that missed a write. */
 
 import type { NodeId } from '../../ports/transport.ts';
 import type { RowKey } from '../../rows/key.ts';
@@ -9,8 +9,8 @@ import type { HintWaiter } from './hints.ts';
 const unawaited: HintWaiter = { stored: () => {} };
 
 /**
- * Records that `target` lacks a row that this node holds. A reference is enough, except for a tombstone in storage that evicts: the row
- * may be gone before the handoff, and no anti-entropy would make up for it.
+ * Records that `target` lacks a row that this node holds. A reference hint suffices, except for a tombstone
+ * in storage that evicts: it may be evicted before the handoff, and anti-entropy would not make up for that.
  */
 export function hintMissedRow(
   { hints, replica }: NodeContext,

@@ -1,6 +1,7 @@
 /**
- * Flushes that have asked for this node's clock and not yet told their stamp. Until they do, the node gives no vote for a redo record:
- * that might be stamped above the flush, and made of values from before it. See docs/internals/consensus.md.
+ * Tracks flushes that have read this node's clock but not yet sent their mark. Meanwhile the node withholds
+ * its consensus votes, because a record could be timestamped above the mark yet computed from values before
+ * it. See rules 2 and 3 of "Flushes" in docs/internals/consensus.md.
  */
 
 import type { NodeId } from '../../ports/transport.ts';
@@ -9,7 +10,7 @@ import { rowLogical, rowTime, type Stamp, stampLogical, stampTime } from '../../
 
 interface OpenFlush {
   readonly node: NodeId;
-  /** Of its flight. */
+  /** The flush's request id at `node`. */
   readonly id: number;
   /** Monotonic milliseconds. */
   readonly until: number;
@@ -19,11 +20,11 @@ interface OpenFlush {
 export class OpenFlushes {
   readonly #waitMs: number;
   #open: readonly OpenFlush[] = [];
-  /** The clock reading of the latest row that was voted for. */
+  /** The HLC reading of the latest row that this node voted for. */
   #time = 0;
   #logical = 0;
 
-  /** @param waitMs how long a flush may keep votes waiting */
+  /** @param waitMs the longest that a flush may delay votes */
   constructor(waitMs: number) {
     this.#waitMs = waitMs;
   }
@@ -37,7 +38,10 @@ export class OpenFlushes {
     this.#open = [...this.#open, { node, id, until: now + this.#waitMs, waiting: [] }];
   }
 
-  /** Waits for those that are open now; a later one is stamped above all that is here by then. */
+  /**
+   * Calls `callback` when all currently open flushes have closed. A later flush gets a mark above every row
+   * that is here by then.
+   */
   after(go: () => void): void {
     let left = this.#open.length;
     const closed = (): void => {
@@ -47,12 +51,12 @@ export class OpenFlushes {
     else for (const { waiting } of this.#open) waiting.push(closed);
   }
 
-  /** A flush told its stamp, or will not. */
+  /** Closes a flush that has sent its mark or was abandoned. */
   close(node: NodeId, id: number): void {
     this.#close((flush) => flush.node === node && flush.id === id);
   }
 
-  /** Writes do not wait for a node that is gone or slow. */
+  /** Closes flushes whose coordinator is down or slow, so that writes do not wait for it. */
   tick(now: number, isThere: (node: NodeId) => boolean): void {
     if (this.isAny) this.#close(({ node, until }) => now >= until || !isThere(node));
   }
@@ -67,7 +71,7 @@ export class OpenFlushes {
     for (const row of rows.values()) this.#voted(rowTime(row), rowLogical(row));
   }
 
-  /** For what was voted for before a restart. */
+  /** Accounts for votes cast before a restart. */
   votedUpTo(stamp: Stamp): void {
     this.#voted(stampTime(stamp), stampLogical(stamp));
   }
@@ -78,7 +82,7 @@ export class OpenFlushes {
     this.#logical = logical;
   }
 
-  /** Whether a flush comes too late to kill all that was voted for here. */
+  /** Returns true if this node has voted for a row whose HLC reading is not below the flush mark. */
   isOvertaken(stamp: Stamp): boolean {
     return (this.#time - stampTime(stamp) || this.#logical - stampLogical(stamp)) >= 0;
   }

@@ -1,8 +1,9 @@
 /**
- * An answer that is owed to a peer until what it sent (a WRITE, a FLUSH, a HINT) is durable, or is not. It is dropped
- * if the connection to the peer broke meanwhile.
+ * The pending reply to a peer's write (a row, flush mark, hint, promise or record). It is sent when the write
+ * is durable or has failed, and dropped if the connection broke meanwhile.
  *
- * A peer that did not tell yet what it remembers of our disk is sent no acknowledgement before it did (`Link.withheld`).
+ * Acknowledgements to a peer are withheld until it has reported its record of this node's disk
+ * (`Link.withheld`).
  */
 
 import type { ByteWriter } from '../../base/bytes.ts';
@@ -22,8 +23,8 @@ export class OwedStored implements StoredWaiter {
   readonly #isLate: boolean;
 
   /**
-   * @param write what the peer is told when it is durable
-   * @param isLate nobody waits for it: see `Links.writerLate`
+   * @param write encodes the reply for success
+   * @param piggyback true if the reply is not urgent: see `Links.writerLate`
    */
   constructor(
     context: NodeContext,

@@ -1,18 +1,18 @@
 /**
- * Peer records: what this node remembers of every other member, so that it can tell a member that lost its
- * disk what was on it.
+ * This node's record of every other member's disk, with which a restarted member detects that it has lost
+ * data.
  *
- * Of each member it keeps the last thing that was certain: which actor it wrote as, how far its counters were reserved,
- * and the greatest clock reading its disk is known to have reached. That reading comes from its own word (MARK, some
- * times a second) and from each row it acknowledged to us as durable: both say that its disk stands at least there. A
- * member that acknowledged something before it ever said where it stands has a record without an actor.
+ * A record holds the member's actor, the end of its reserved counters, and the greatest HLC reading that its
+ * disk is known to have reached. That reading comes from the member's MARK messages, a few per second, and
+ * from each row that it acknowledged as durable. A member that acknowledged a row before its first MARK has a
+ * record without an actor.
  *
- * A member that starts lets us know of its disk only after it heard what we remember (`recovery/peer-answers.ts`), so
- * that is always of an earlier start. However late or often it asks, a member is told what
- * was known when its first frame came.
+ * A starting member reports on its disk only after it has received this record (`recovery/peer-answers.ts`),
+ * so the record it gets always describes an earlier process. However late or often it asks, it gets the
+ * snapshot taken at its first frame.
  *
- * Records that changed are stored at the detector's next tick, since a process that ends forgets the rest; at once when they are new or more
- * counters are reserved.
+ * Changed records are stored on the detector's next tick, or immediately if they are new or more counters are
+ * reserved. Unstored changes are lost when the process ends.
  */
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
@@ -28,16 +28,16 @@ import { stampLogical, stampTime } from '../../rows/row.ts';
 import type { DiskRecord } from '../../wire/disk-record-messages.ts';
 import { DISK_RECORD_BYTES, readDiskRecord, writeDiskRecord } from '../../wire/disk-record-messages.ts';
 
-/** What is remembered of a member. */
+/** The record of one member. */
 class PeerRecord {
   generation = 0;
   actor = 0;
   reserved = 0;
   time = 0;
   logical = 0;
-  /** Whether anything is known of the member. */
+  /** True if anything is known about the member. */
   known = false;
-  /** What was known when its process was met. */
+  /** The record as it was when the member's current process first made contact. */
   met: DiskRecord | undefined = undefined;
   dirty = false;
 
@@ -66,9 +66,12 @@ function noteKey(id: NodeId): string {
 
 export class PeerRecords {
   readonly #records: Map<NodeId, PeerRecord> = new Map();
-  /** Whose notes are to be thrown away. */
+  /** Members whose stored records must be deleted. */
   readonly #dropped: Set<NodeId> = new Set();
-  /** A record is new, or says of more counters that they may be used: to be stored without delay. */
+  /**
+   * True if the records must be stored without delay, for example because one is new or has more reserved
+   * counters.
+   */
   isUrgent = false;
 
   constructor(members: readonly NodeId[]) {
@@ -76,8 +79,8 @@ export class PeerRecords {
   }
 
   /**
-   * The other members are these from now on: records of those who are gone are thrown away with the next `store`,
-   * newcomers get empty ones. One that comes back is a stranger.
+   * Sets the other members. The next `store` deletes the records of removed members. New members, including
+   * those that rejoin, get empty records.
    */
   setMembers(members: readonly NodeId[]): void {
     const present = new Set(members);
@@ -89,42 +92,42 @@ export class PeerRecords {
     for (const id of present) if (!this.#records.has(id)) this.#records.set(id, new PeerRecord());
   }
 
-  /** Reads the records back. One that fails its checksum is as good as none. */
+  /** Loads the records. One that fails its checksum is treated as absent. */
   load(storage: Storage): void {
     for (const [id, record] of this.#records) {
       const note = storage.get(noteKey(id));
       const body = note === undefined ? undefined : unsealedBody(note);
-      // What the first release kept behind the record was for a question that it may ask again.
+      // Release 0.1.0 stored extra bytes after the record. They are ignored.
       if (body === undefined || body.length < DISK_RECORD_BYTES) continue;
       Object.assign(record, readDiskRecord(new ByteReader(body)));
       record.known = true;
     }
   }
 
-  /** What is remembered of a member; undefined if nothing is. */
+  /** Returns the record of a member, or undefined if nothing is known. */
   of(id: NodeId): DiskRecord | undefined {
     const record = this.#records.get(id);
     return record?.known ? record : undefined;
   }
 
-  /** The first frame of a process of a member came. */
+  /** Takes the snapshot, on the first frame from a member's new process. */
   met(id: NodeId): void {
     this.#records.get(id)?.meet();
   }
 
-  /** What a member is told that asks; undefined if it was never met before. */
+  /** Returns the snapshot to report to a member, or undefined if nothing was known about it then. */
   told(id: NodeId): DiskRecord | undefined {
     return this.#records.get(id)?.met;
   }
 
-  /** A member says where it stands, and that it is sure of it. */
+  /** Handles MARK: a member reports the confirmed state of its disk. */
   marked(id: NodeId, mark: DiskRecord): void {
     const record = this.#records.get(id);
     if (record === undefined) return;
     const isNewer = mark.generation > record.generation;
     const isSame = mark.generation === record.generation && mark.actor === record.actor;
     const isNameless = record.known && record.actor === 0;
-    if (record.known && !isNewer && !isSame && !isNameless) return; // it has not heard us yet: we know of a later one
+    if (record.known && !isNewer && !isSame && !isNameless) return; // the member has not yet learned of its later generation
     const { generation, actor, reserved, time, logical } = mark;
     if (!record.known || (isNewer && !isNameless)) {
       Object.assign(record, { generation, actor, reserved, time, logical, known: true, dirty: true });
@@ -138,7 +141,7 @@ export class PeerRecords {
     record.raise(time, logical);
   }
 
-  /** A member acknowledged as durable a row with this time and logical counter. */
+  /** Records that a member acknowledged a row with this HLC reading as durable. */
   acknowledged(id: NodeId, time: number, logical: number): void {
     const record = this.#records.get(id);
     if (record === undefined) return;
@@ -149,21 +152,21 @@ export class PeerRecords {
     record.raise(time, logical);
   }
 
-  /** The same, by the row's stamp. */
+  /** Like `acknowledged`, given the row's timestamp. */
   acknowledgedStamp(id: NodeId, stamp: Stamp): void {
     this.acknowledged(id, stampTime(stamp), stampLogical(stamp));
   }
 
-  /** Whether an actor is known as the disk of a member. */
+  /** Returns true if the actor is known to be a member's own. */
   isOfMember(actor: number): boolean {
     for (const record of this.#records.values()) if (record.known && record.actor === actor) return true;
     return false;
   }
 
   /**
-   * A row came that holds values of these writes. Siblings are durable where they were made before anybody else is
-   * sent them, so the disk of a member whose actor made one has come as far. Stored with the row: should that disk
-   * forget it, its node must not go on as the same actor (`sibling-composer.ts`).
+   * Records the writes contained in a received row. Siblings are durable at their writer before they are
+   * sent, so the disk of a member whose actor made one has reached that time. The record is stored with the
+   * row: if that disk loses the write, its node must not continue as the same actor (`sibling-composer.ts`).
    */
   wrote(events: readonly WriteEvent[]): void {
     for (const event of events) {
@@ -175,7 +178,7 @@ export class PeerRecords {
     }
   }
 
-  /** Stores the records that changed, with the next batch, and throws away those of members that are gone. */
+  /** Adds the changed records to the next write batch, and deletes those of removed members. */
   store(replica: Replica): void {
     this.isUrgent = false;
     for (const id of this.#dropped) {

@@ -1,14 +1,13 @@
 /**
- * The scripts that a node knows by their SHA-1: those that clients loaded, and those that they ran lately.
- *
- * They are kept in memory alone, as in Redis: a client that gets `NOSCRIPT` sends the script again.
+ * The node's scripts by SHA-1: those that clients loaded, and those that they ran recently. As in Redis they
+ * are only in memory, and a client that gets `NOSCRIPT` sends the script again.
  */
 
 import type { Script } from '../../ports/scripts.ts';
 
-/** Scripts that were run and not loaded: the oldest go. */
+/** The most scripts that are cached from running, without being loaded. The oldest are evicted. */
 const runMax = 500;
-/** Bytes of all sources. */
+/** The limit on the total size of all sources. */
 const bytesMax = 64 * 1024 * 1024;
 
 export class ScriptBook {
@@ -21,12 +20,12 @@ export class ScriptBook {
     return this.#loaded.get(sha) ?? this.#run.get(sha);
   }
 
-  /** The SHA-1 of a source that `get` gave: of that very array, whose bytes are not looked at. */
+  /** Returns the SHA-1 of a source array that `get` returned. Matches by object identity, not content. */
   hashOf(source: Uint8Array): string | undefined {
     return this.#hashes.get(source);
   }
 
-  /** Keeps a copy of a script until the book is emptied. False if there is no room. */
+  /** Stores a copy of a script until `clear`. Returns false if there is no room. */
   load(script: Script): boolean {
     if (this.#loaded.has(script.sha)) return true;
     this.#forget(script.sha);
@@ -37,7 +36,7 @@ export class ScriptBook {
     return true;
   }
 
-  /** Keeps a copy of a script for a while. */
+  /** Stores a copy of a script that may be evicted. */
   note(script: Script): void {
     if (this.get(script.sha) !== undefined) return;
     this.#makeRoom(script);
@@ -69,7 +68,7 @@ export class ScriptBook {
     this.#bytes -= script.source.length;
   }
 
-  /** What came with a command or a frame is part of something larger, which is used again. */
+  /** Copies the source, which is a view into a command or frame buffer that will be reused. */
   #copyOf({ sha, source }: Script): Script {
     const own = new Uint8Array(source);
     this.#hashes.set(own, sha);

@@ -1,4 +1,7 @@
-/** Nothing was done here, and another node can do it at once: that one is to be asked (`requests.ts` does). */
+/**
+ * An internal redirect: nothing was done here, and the request should be forwarded to `other`, which can
+ * serve it now.
+ */
 
 import { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
@@ -6,7 +9,7 @@ import type { NodeId } from '../../ports/transport.ts';
 export class ServedByOther extends CodedError {
   readonly other: NodeId;
 
-  /** @param why in words, for a client that is told to try again */
+  /** @param why the reason, for a client that receives the error */
   constructor(other: NodeId, why: string) {
     super('unavailable', 'fail', `${why}; nothing was written; try again`);
     this.other = other;

@@ -1,18 +1,21 @@
 /**
- * The sibling composer: turns a write under policy `siblings` into the row that all replicas are sent.
+ * Builds the row for a write under the `siblings` policy or a change of a collection, and chooses the actor
+ * that writes it.
  *
- * A version vector says "all writes of this actor up to that one", so an actor must know all its earlier writes of
- * a key when it makes another. A replica does: its writes are durable here before anybody else hears of them
- * (`src/node/requests/quorum/quorum-write.ts`), and after a loss of its disk it is another actor. But whether its disk is the one it had it
- * knows only when every other member told. Until then, and after a damaged row was replaced by what others hold, it
- * writes *aside*: under an actor drawn for this stretch of its run, of which nothing can be forgotten. So it does
- * where it finds writes of itself that it has not made yet: somebody forged a context.
+ * A version vector entry means "all writes of this actor up to this one", so an actor must know all its
+ * earlier writes of a key. Four kinds of actor maintain that:
  *
- * A *guarded* change of a collection is held by another replica first (`src/node/requests/batches/conditional-write.ts`). Its actor is drawn for this run too, and
- * is given up as soon as this node may lack one of its writes. With it goes the actor of changes that only reaffirm (`reaffirmingOf`).
- *
- * A stand-in does not know its earlier writes: its hint goes when it is handed over. It writes each time under a
- * name of its own, except where the hint that it made last is still there.
+ * - A replica normally uses the node's own actor. Its writes are durable locally before any other node sees
+ *   them (`src/node/requests/quorum/quorum-write.ts`), and it takes a new actor after data loss.
+ * - A replica uses a *temporary* actor, drawn by this process, when its own history may be incomplete: until
+ *   every member has confirmed that it lost no data, after a corrupt row was replaced, or if a row names
+ *   writes that it has not made (a forged context).
+ * - A *conditional* change of a collection is stored by another replica first
+ *   (`src/node/requests/batches/conditional-write.ts`). Its actor is also drawn by this process, and is
+ *   retired as soon as this node may lack one of its writes. The actor for changes that only reaffirm values
+ *   (`reaffirmingOf`) is retired with it.
+ * - A fallback node forgets its writes when it hands off their hints. It draws a new actor for each write,
+ *   unless the hint of its previous write is still present.
  */
 
 import { CodedError } from '../../base/errors.ts';
@@ -43,7 +46,7 @@ import type { Hints } from './hints.ts';
 import { drawActor, type Identity } from './identity.ts';
 import { type SiblingsWritten, SiblingWatch } from './sibling-watch.ts';
 
-/** What the composer touches of a node (`NodeContext`). */
+/** The subset of `NodeContext` that the composer uses. */
 export interface ComposerContext {
   readonly self: NodeId;
   readonly limits: NodeLimits;
@@ -55,57 +58,63 @@ export interface ComposerContext {
   readonly topology: Pick<Topology, 'epoch'>;
   /** Monotonic milliseconds. */
   now(): number;
-  /** Wall milliseconds. */
+  /** Wall-clock milliseconds. */
   wall(): number;
 }
 
-/** What programs made of a collection, and what they made it from. */
+/** A batch's change of a collection, and the state on which it was based. */
 export interface CollectionChange {
   readonly collection: Pick<Collection, 'rowsOfChange'> & Partial<Pick<Collection, 'differsSince'>>;
-  /** The row of the head, and what it holds. */
+  /** The head row that was read, and its decoded versions. */
   readonly row: Row | undefined;
   readonly seen: RowVersions;
   readonly prune?: Prune;
-  /** Another replica is to hold it before this one does. Only where `mayGuard` says so. */
+  /** True if another replica stores the change first. Requires `mayWriteConditionally`. */
   readonly isGuarded?: boolean;
 }
 
-/** The rows after a change, the head among them. */
+/** The rows that result from a change, including the head row. */
 export interface ChangedRows {
   readonly rows: ReadonlyMap<RowKey, Row>;
-  /** The stamp of what each is to be laid over: who holds exactly that need not merge. Left out where nobody else may hold it. */
+  /**
+   * The timestamp of each row's predecessor. A replica that holds exactly that row can skip the merge.
+   * Omitted if no other replica can hold it.
+   */
   readonly bases: ReadonlyMap<RowKey, Stamp>;
 }
 
-/** The actor of guarded changes, and what held when it was drawn. */
+/** The actor of conditional changes, and the state in which it was drawn. */
 interface GuardedActor {
   readonly actor: number;
-  /** With other owners this node may give its rows away; after a loss it is another actor itself. */
+  /** The actor is retired in a new epoch, in which this node may give its rows away, and after data loss. */
   readonly epoch: number;
   readonly ownActor: number;
   readonly rowsReplaced: number;
 }
 
-/** Actors of guarded changes come and go with failures. None is added to a longer vector, so they cannot fill it. */
+/**
+ * Failures retire actors of conditional changes. None is added to a vector of this length, so that they
+ * cannot fill it.
+ */
 const guardedVectorMax = 16;
 
-/** Keys whose last stand-in write is remembered. */
+/** The number of keys for which the last write as a fallback node is remembered. */
 const standInsMax = 4096;
 
 export class SiblingComposer {
   readonly #random: Random;
-  /** The last write this node made of a key it is no replica of. */
+  /** This node's last write of each key for which it was a fallback node. */
   readonly #standIns: Map<RowKey, WriteEvent> = new Map();
   /**
-   * The actor to write as while the node's own may have written what this disk does not know; 0 if none is drawn.
-   * Of this run, and of one stretch of it in which no damaged row was replaced.
+   * The temporary actor, or 0 if none has been drawn. It is valid only in this process, and until a corrupt
+   * row is replaced.
    */
   #aside = 0;
   #asideSince = 0;
-  /** The actor whose counters it uses: those of the next one begin anew. */
+  /** The node's own actor, whose counters the temporary actor shares. A new own actor restarts them. */
   #asideFor = 0;
   #guarded: GuardedActor | undefined = undefined;
-  /** The most siblings a write left behind, since the start. */
+  /** The most siblings that any write has left since startup. */
   siblingsMost = 0;
   readonly watch: SiblingWatch = new SiblingWatch();
 
@@ -114,7 +123,7 @@ export class SiblingComposer {
   }
 
   /**
-   * Reads a client's context, and lets the clock go above it.
+   * Decodes a client's causal context, and advances the HLC past it.
    * @throws CodedError `invalid`
    */
   seen(context: ComposerContext, rowKey: RowKey, bytes: Uint8Array | undefined): CausalContext {
@@ -127,9 +136,9 @@ export class SiblingComposer {
   }
 
   /**
-   * The row after a write.
-   * @param replicas of the key; this node may be none of them
-   * @throws CodedError `siblings-full`, or what storage says
+   * Returns the row that results from a write.
+   * @param replicas the key's replicas, which may not include this node
+   * @throws CodedError `siblings-full`, `pair-too-large`, or a storage error
    */
   compose(
     context: ComposerContext,
@@ -163,7 +172,10 @@ export class SiblingComposer {
     return row;
   }
 
-  /** The rows after a change of a collection: as `compose`, but what was not touched stays. */
+  /**
+   * Returns the rows that result from a change of a collection. Unlike in `compose`, untouched values are
+   * preserved.
+   */
   composeChange(
     context: ComposerContext,
     rowKey: RowKey,
@@ -189,12 +201,12 @@ export class SiblingComposer {
     return { rows, bases };
   }
 
-  /** Whether a change of a row with this vector may be a guarded one. */
+  /** Returns true if a row with this vector may be changed by a conditional write. */
   mayGuard(context: ComposerContext, vector: readonly WriteEvent[]): boolean {
     return vector.length < guardedVectorMax || entryOf(vector, this.#guardedActor(context)) !== undefined;
   }
 
-  /** Another replica may hold a guarded change that this one lacks. */
+  /** Retires the actor of conditional changes, because another replica may hold one that this node lacks. */
   guardedMissed(): void {
     this.#guarded = undefined;
   }
@@ -207,7 +219,7 @@ export class SiblingComposer {
     return { ...event, actor: this.#guardedActor(context) };
   }
 
-  /** Undefined where the vector has no room: then the write passes for a change. */
+  /** Returns undefined if the vector has no room. The write then counts as an ordinary change. */
   #asReaffirming(
     context: ComposerContext,
     vector: readonly WriteEvent[],
@@ -226,7 +238,7 @@ export class SiblingComposer {
     return this.#guarded.actor;
   }
 
-  /** @param vector what is known of the writes of the key */
+  /** @param vector the known writes of the key */
   #eventOf(
     context: ComposerContext,
     rowKey: RowKey,
@@ -269,7 +281,10 @@ export class SiblingComposer {
     if (this.#standIns.size > standInsMax) this.#standIns.delete(this.#standIns.keys().next().value!);
   }
 
-  /** Siblings are never cut: a write that would make too much is refused. One that makes less never is. */
+  /**
+   * Enforces the limits on siblings. They are never truncated: a write that grows a row beyond a limit is
+   * rejected, and one that shrinks it never is.
+   */
   #bound(context: ComposerContext, rowKey: RowKey, written: SiblingsWritten, before: SiblingsWritten): void {
     const { limits, log, tally } = context;
     const { values, actors, rowBytes } = written;
@@ -300,18 +315,18 @@ export class SiblingComposer {
     throw new CodedError('siblings-full', 'fail', message);
   }
 
-  /** What the watch saw, for `NodeStatus`. */
+  /** Returns the sibling statistics for `NodeStatus`. */
   status(context: Pick<ComposerContext, 'tally' | 'limits' | 'now'>): SiblingsStatus {
     return this.watch.status(context.now(), context.tally, context.limits.siblingsMax);
   }
 }
 
-/** What a replica holds of a row. Mostly that is the one that was read before, and need not be read again. */
+/** Returns the local row. It is usually the one that was already read, and need not be read again. */
 function heldOr(replica: Replica, rowKey: RowKey, read: Row | undefined): Row | undefined {
   return read !== undefined && replica.holdsStamp(rowKey, rowStamp(read)) ? read : replica.held(rowKey);
 }
 
-/** Whether an actor can have made the write, as far as a vector knows of its others. */
+/** Returns true if the event is later than every write of its actor in the vector. */
 function isNews(vector: readonly WriteEvent[], event: WriteEvent): boolean {
   const own = entryOf(vector, event.actor);
   return own === undefined || own.counter < event.counter;

@@ -1,12 +1,10 @@
 /**
- * The sibling watch: how many values keys have that are read and written here, for those who must act when clients
- * write without the context they read.
+ * Statistics and alarms on sibling counts, so that operators notice clients that write without their causal
+ * context.
  *
- * Each read or write of a set of values is counted by how many there are; the fullest key of the last minutes is shown
- * with the beginning of its name; and when a write is refused because its key is full, that is logged once, and then
- * counted for a minute.
- *
- * Keys without siblings are not counted.
+ * It keeps a histogram of the values per row read, and the recent maximums with their key prefixes. A write
+ * that is rejected because its key is full raises an alarm at most once a minute per prefix. Keys without
+ * siblings are not counted.
  */
 
 import type { Log } from '../../ports/log.ts';
@@ -14,26 +12,26 @@ import type { RowKey } from '../../rows/key.ts';
 import { rowKeyUserKey } from '../../rows/key.ts';
 import type { SiblingsStatus } from '../api/status.ts';
 
-/** Upper bounds of the columns of `SiblingsStatus.readsByValues`; the last one has no bound. */
+/** The upper bounds of the buckets of `SiblingsStatus.readsByValues`. The last bucket is unbounded. */
 export const SIBLING_BOUNDS: readonly number[] = [1, 2, 4, 8, 16, 32, 64];
 
-/** "Lately" is this long at least, and twice as long at most, milliseconds. */
+/** Recent maximums cover between one and two windows of this length, in milliseconds. */
 export const SIBLING_WINDOW_MS: number = 5 * 60_000;
 
-/** For so long a refused key prefix is called out once, milliseconds. */
+/** The minimum interval between alarms for one prefix, in milliseconds. */
 const alarmEveryMs = 60_000;
-/** Prefixes that are told apart in alarms; past it they share one. */
+/** The most prefixes with a current alarm. Further prefixes raise none. */
 const prefixesMax = 16;
 const prefixBytesMax = 32;
 
-/** What a write left behind. */
+/** The size of a row after a write. */
 export interface SiblingsWritten {
   readonly values: number;
   readonly actors: number;
   readonly rowBytes: number;
 }
 
-/** The most of something in the last minutes: that of the window under way, and of the one before. */
+/** The maximum of a value over the current and the previous window. */
 class Lately {
   #most = 0;
   #before = 0;
@@ -53,7 +51,7 @@ class Lately {
     this.#label = '';
   }
 
-  /** Whether `value` would be noted. */
+  /** Returns true if `value` would be a new maximum of the current window. */
   isMore(value: number): boolean {
     return value > this.#most;
   }
@@ -68,9 +66,9 @@ class Lately {
 }
 
 interface Alarm {
-  /** When it was raised last, monotonic milliseconds. */
+  /** When the alarm was last raised, in monotonic milliseconds. */
   at: number;
-  /** Refusals since then. */
+  /** The number of rejections since then. */
   since: number;
 }
 
@@ -86,7 +84,10 @@ export class SiblingWatch {
   #refusedWhy = '';
   readonly #alarms: Map<string, Alarm> = new Map();
 
-  /** A row of siblings was read or is about to be updated. @param values alive in it */
+  /**
+   * Records that a row with siblings was read, or is about to be updated.
+   * @param values the number of live values in it
+   */
   read(now: number, rowKey: RowKey, values: number): void {
     let column = 0;
     while (column < SIBLING_BOUNDS.length && values > SIBLING_BOUNDS[column]!) column++;
@@ -96,7 +97,7 @@ export class SiblingWatch {
     if (this.#values.isMore(values)) this.#values.note(values, prefixOf(rowKey));
   }
 
-  /** A write left this behind. */
+  /** Records the size of a row after a write. */
   written(now: number, rowKey: RowKey, { values, actors, rowBytes }: SiblingsWritten): void {
     this.#turn(now);
     if (this.#values.isMore(values)) this.#values.note(values, prefixOf(rowKey));
@@ -105,8 +106,9 @@ export class SiblingWatch {
   }
 
   /**
-   * A write was refused because its key is full: an alarm, once a minute and prefix.
-   * @param why a clause: what the key has too much of
+   * Records a write that was rejected because its key is full. Raises an alarm at most once a minute per
+   * prefix.
+   * @param why a clause that says which limit was exceeded
    */
   refused(now: number, rowKey: RowKey, why: string, log: Log): void {
     const prefix = prefixOf(rowKey);
@@ -166,7 +168,7 @@ export class SiblingWatch {
   }
 }
 
-/** Counted in the tally. */
+/** The subset of `NodeCounters` that concerns siblings. */
 export interface SiblingCounters {
   readonly siblingWrites: number;
   readonly siblingsMet: number;
@@ -174,8 +176,8 @@ export interface SiblingCounters {
 }
 
 /**
- * The beginning of a key, as people group them: up to the first `:` or `/`, else some characters and `…`. What is
- * not printable is shown as `?`.
+ * Returns a key's prefix for display: up to the first `:` or `/`, or else its first characters and `…`.
+ * Unprintable characters become `?`.
  */
 export function prefixOf(rowKey: RowKey): string {
   const key = rowKeyUserKey(rowKey);

@@ -1,59 +1,60 @@
 /**
- * The throttle: how much of this node work takes that no client waits for. That is comparing replicas, moving rows to
- * new owners, and handing over hints.
+ * Throttles background work: anti-entropy, rebalancing and hinted handoff.
  *
- * Such work is paid from budgets (token buckets): they fill as time passes, and nothing is begun while its budget is
- * empty. All fill at one share of their rate, which falls while the machine is crowded, so that clients are served
- * first. That shows at the clock: a tick that comes late waited behind other work, of this process or of another on the
- * same cores, and a request would have waited as long.
+ * Each kind of work spends from a token bucket, and does not start while that is empty. All buckets fill at a
+ * common share of their rate, which drops under load so that clients have priority. Load is measured as timer
+ * lag: a late tick waited behind other work on the same cores, and a request would have waited as long.
  *
- * The share rises by steps and falls by factors, as in TCP (Chiu and Jain, 1989), on delay and not on loss, as in
- * LEDBAT (RFC 6817): a node gives way before clients time out.
+ * The share uses additive increase and multiplicative decrease, as in TCP (Chiu and Jain 1989). It reacts to
+ * delay, not loss, as in LEDBAT (RFC 6817), so a node backs off before clients time out.
  */
 
 import type { NodeLimits } from '../api/options.ts';
 
-/** Ticks that are late by less, on average over about the last 20, are no reason to slow down, milliseconds. */
+/** The tolerated timer lag, averaged over about `lagTicks` ticks, in milliseconds. */
 const lagMostMs = 1;
 const lagTicks = 20;
-/** Between two changes of the share by the average, milliseconds. */
+/** The interval between adjustments that are based on the average lag, in milliseconds. */
 const stepMs = 50;
 const raise = 1 / 60;
 const lower = 0.75;
-/** One tick that is later than this is one of those moments that a client in a hundred feels, milliseconds. */
+/**
+ * A single tick that is later than this affects p99 latency, and lowers the share immediately. In
+ * milliseconds.
+ */
 const lateMostMs = 8;
 const lowerAtOnce = 0.5;
 const shareMin = 1 / 16;
-/** While more requests are in flight all budgets fill at a quarter of the share. */
+/** Above this many requests in flight, all buckets fill at a quarter of the share. */
 const requestsMany = 256;
 
-/** Urgent comparisons, for which somebody waits, may take so many times `repairShareMax` of the time, within bounds. */
+/** Urgent anti-entropy may use this multiple of `repairShareMax`, within the bounds below. */
 const urgentFactor = 6;
 const [urgentMin, urgentMax] = [0.1, 0.5];
-/** Work is timed by the clock, which also counts while the process is stopped: no step of it takes so long itself. */
+/** Caps the debt. Elapsed time includes process pauses, and no single step really takes this long. */
 const owedMaxMs = 100;
-/** What a byte costs on its way: at a rate of 1, 100 MB/s. Milliseconds. */
+/** The time charged per byte transferred, in milliseconds: 100 MB/s at a rate of 1. */
 const byteCostMs = 0.00001;
-/** Bytes that a fetch is taken to bring until it has brought them: else all would be sent out at once. */
+/** The size charged for a fetch until its real size is known. Otherwise all fetches would start at once. */
 const fetchBytes = 32 * 1024;
 
 export interface BudgetOptions {
-  /** What comes in: milliseconds or bytes, a millisecond. */
+  /** The fill rate: milliseconds or bytes per millisecond. */
   readonly perMs: number;
-  /** What may be saved up, and so be spent in one go. */
+  /** The burst size. */
   readonly savedMax: number;
-  /** What may be owed; left out, any amount. */
+  /** The greatest debt; unlimited if absent. */
   readonly owedMax?: number;
-  /** The part of that rate that comes in however crowded the machine is, 0 to 1. */
+  /** The fraction of the rate that is guaranteed under any load, from 0 to 1. */
   readonly shareMin: number;
 }
 
-/** A token bucket: of time, or of bytes. */
+/** A token bucket of time or bytes. */
 export class Budget {
   readonly #options: BudgetOptions;
   #left: number;
   #waiting: (() => void)[] = [];
-  /** Altogether. */
+  /** The total spent. */
   spent = 0;
 
   constructor(options: BudgetOptions) {
@@ -61,13 +62,16 @@ export class Budget {
     this.#left = options.savedMax;
   }
 
-  /** Time passed. @param share of the rate, 0 to 1 */
+  /**
+   * Adds the tokens for `ms` of elapsed time.
+   * @param share the fraction of the rate, from 0 to 1
+   */
   fill(ms: number, share = 1): void {
     const { perMs, savedMax, shareMin: least } = this.#options;
     this.#left = Math.min(savedMax, this.#left + ms * perMs * Math.max(least, share));
   }
 
-  /** Whether something may be begun; it may cost more than there is, which is paid for later. */
+  /** True if work may start. It may cost more than the balance, which leaves a debt. */
   get isOpen(): boolean {
     return this.#left > 0;
   }
@@ -78,7 +82,7 @@ export class Budget {
     this.spent += amount;
   }
 
-  /** Runs `run` when something may be begun, in the order of asking. */
+  /** Calls `run` as soon as work may start, in FIFO order. */
   whenOpen(run: () => void): void {
     if (this.#waiting.length === 0 && this.isOpen) run();
     else this.#waiting.push(run);
@@ -88,20 +92,20 @@ export class Budget {
     return this.#waiting.length > 0;
   }
 
-  /** Lets those go on who waited, one after the other: what one spends the next has not. */
+  /** Runs the waiters in order while tokens remain. */
   release(): void {
     for (let left = this.#waiting.length; left > 0 && this.isOpen; left--) this.#waiting.shift()!();
   }
 }
 
 export class Throttle {
-  /** Time for comparisons that nobody waits for, milliseconds. */
+  /** Time for routine anti-entropy, in milliseconds. */
   readonly patient: Budget;
-  /** Time for those that somebody waits for, and for moves. */
+  /** Time for urgent anti-entropy, on which something waits, and for rebalancing. */
   readonly urgent: Budget;
-  /** Bytes of rows that move here: little may be saved up, since what comes at once holds up clients. */
+  /** Bytes received by rebalancing. The burst is small, because bursts delay clients. */
   readonly moves: Budget;
-  /** Bytes of hints on their way to their members. */
+  /** Bytes sent by hinted handoff. */
   readonly handoff: Budget;
   #share = 1;
   #lagMs = 0;
@@ -118,9 +122,9 @@ export class Throttle {
   }
 
   /**
-   * Time passed. Call it at each tick.
-   * @param lateMs how late this tick comes, milliseconds
-   * @param requests of clients in flight
+   * Refills the buckets. Call this on every tick.
+   * @param lateMs how late this tick is, in milliseconds
+   * @param requests the number of client requests in flight
    */
   tick(now: number, lateMs: number, requests: number): void {
     this.#judge(now, lateMs);
@@ -141,18 +145,18 @@ export class Throttle {
     this.#share = Math.min(1, Math.max(shareMin, this.#share));
   }
 
-  /** What comparisons are paid from. */
+  /** Returns the time budget for anti-entropy. */
   time(urgent: boolean): Budget {
     return urgent ? this.urgent : this.patient;
   }
 
-  /** Runs `run` when there is time for it; `bytes` are about to be sent. */
+  /** Charges `bytes` that are about to be sent, and calls `run` when the time budget allows. */
   whenAllowed(urgent: boolean, bytes: number, run: () => void): void {
     this.time(urgent).spend(bytes * byteCostMs);
     this.time(urgent).whenOpen(run);
   }
 
-  /** The same before rows are fetched that move here; `fetched` says afterwards how many bytes came. */
+  /** Calls `run` when a rebalancing fetch may start. Report its real size with `fetched` afterwards. */
   whenFetchAllowed(run: () => void): void {
     this.moves.whenOpen(() => {
       this.moves.spend(fetchBytes);
@@ -169,7 +173,7 @@ export class Throttle {
     return this.patient.hasWaiters || this.urgent.hasWaiters || this.moves.hasWaiters;
   }
 
-  /** Lets those go on who waited and can pay now. */
+  /** Runs the waiters whose buckets have tokens again. */
   release(): void {
     for (const budget of [this.moves, this.urgent, this.patient]) budget.release();
   }

@@ -1,10 +1,10 @@
 /**
- * Tells operators of keys that were written as two types at once: a hash here and a set there, or a string and a collection. The later
- * type is shown and the other one goes, though no client was answered `WRONGTYPE`.
+ * Raises an alarm for keys that were written concurrently as two types, such as a hash and a set, or a string
+ * and a collection. The later type wins and the other is discarded, although no client got `WRONGTYPE`.
  *
- * Where a merge keeps both, the row says so. A string does not say what its writer had seen: it may have replaced a collection on
- * purpose. So where it is the later one, it counts only if the two reach a replica out of turn: the collection after the string, or the
- * string late. Under a linearizable policy no two writes are at once.
+ * If a merge keeps both types, the row shows the conflict. A string carries no causal context, so it may have
+ * replaced a collection deliberately. A later string therefore counts only if the two reach a replica out of
+ * order, or the string arrives late. Linearizable keys have no concurrent writes.
  */
 
 import type { TimestampOffset } from '../../causality/timestamp-offset.ts';
@@ -19,7 +19,7 @@ import type { NodeLimits, NodePorts } from '../api/options.ts';
 import type { NodeCounters } from './counters.ts';
 import { prefixOf } from './sibling-watch.ts';
 
-/** Between two alarms, milliseconds: a cut may end with many such keys. */
+/** The minimum interval between alarms, in milliseconds. A network partition may leave many such keys. */
 const alarmEveryMs = 60_000;
 
 export class TypeWatch implements TypeWatcher {
@@ -31,7 +31,7 @@ export class TypeWatch implements TypeWatcher {
   readonly #offset: TimestampOffset;
   #alarmAt = Number.NEGATIVE_INFINITY;
 
-  /** @param isSerial whether the policy of a key is linearizable */
+  /** @param isSerial returns true if a key's policy is linearizable */
   constructor(
     { clock, log }: NodePorts,
     limits: NodeLimits,

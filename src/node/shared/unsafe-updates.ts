@@ -1,9 +1,9 @@
 /**
- * Locks, counters and watched transactions on keys whose policy does not make them safe: while nodes fail two clients may
- * both win. They are counted, with the beginning of the latest key, so that whoever looks at the cluster is told once which
- * policy such keys need.
+ * Counts locks, counters and WATCH transactions on keys whose policy does not make them safe: during a
+ * failure, two clients may both succeed. The status shows each count with the prefix of the latest key, so
+ * that an operator learns which keys need a linearizable policy.
  *
- * Under a strict policy nothing is noted, and reads and writes never come here.
+ * Linearizable keys, plain reads and blind writes are not counted.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -13,7 +13,7 @@ import type { NodeOptions } from '../api/options.ts';
 import type { UnsafeUpdatesStatus, UpdateFamily } from '../api/status.ts';
 import { prefixOf } from './sibling-watch.ts';
 
-/** Whether updates of such keys are linearizable, in a cluster whose lists of owners are so long. */
+/** Returns true if updates under `policy` are linearizable with `n` replicas. */
 function isSafe(policy: Policy, n: number): boolean {
   return n < 2 || isSerial(policy, n);
 }
@@ -26,7 +26,10 @@ export class UnsafeUpdates {
     this.#familyOf = familyOf ?? (() => undefined);
   }
 
-  /** A client asked this node for an update. @param n how long lists of owners are */
+  /**
+   * Records an update that a client sent to this node.
+   * @param n the size of a replica set
+   */
   note(key: ByteString, policy: Policy, n: number, operation: string, args: readonly Uint8Array[]): void {
     if (isSafe(policy, n)) return;
     const family = this.#familyOf(operation, args);

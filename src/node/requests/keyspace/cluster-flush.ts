@@ -1,18 +1,20 @@
 /**
- * A flush of a database, or of all, in flight: its stamp on its way to every member.
+ * Coordinates FLUSHALL and FLUSHDB. See "FLUSHALL and FLUSHDB" in docs/internals/requests.md.
  *
- * A flush is one stamp; every row of that database not above it is dead, wherever it turns up and however late. The
- * flush is done when so many members hold it durably that each read quorum of every key meets one:
- * all but N-W, by the greatest W of the policies for which R+W>N. Other live members are waited for while its time lasts;
- * who is away learns it from heartbeats and from reads.
+ * A flush is one timestamp, the flush mark. Every row of the database at or below it is dead, wherever and
+ * whenever it appears. There are two phases:
  *
- * A flush that is stamped too far ahead would be refused by all others and hold here all the same: this node
- * would take all that is written from then on for dead, until the others' clocks have got there. So a clock that
- * most others contradict, or that was ahead and went back, flushes nothing.
+ * 1. Collect the members' clocks, and pick a mark above all of them. Otherwise a coordinator with a slow
+ *    clock could pick a mark below a row that it has never seen.
+ * 2. Send the mark. The flush succeeds when all but N-W members hold it durably, so that every read quorum
+ *    includes one. W is the greatest among the policies with R+W>N. Other live members are awaited until the
+ *    deadline; unavailable ones learn the mark from heartbeats and reads.
  *
- * It goes in two rounds. The members are asked for their clocks first, and the flush is stamped above
- * all of them: a node with a slow clock that never met a row would else stamp its flush below it. Between the two they give no
- * votes for strict writes (`open-flushes.ts`), and only those count that voted for none above the stamp.
+ * Between the phases, members withhold their consensus votes (`open-flushes.ts`). A member counts only if it
+ * voted for no row above the mark.
+ *
+ * A node whose clock disagrees with most peers, or was set back, refuses to flush. Its peers would reject a
+ * mark that is too far ahead, while it would treat all their writes as dead until their clocks caught up.
  */
 
 import type { CodedError, ErrorCode } from '../../../base/errors.ts';
@@ -32,33 +34,39 @@ import { nextStamp } from '../quorum/quorum-write.ts';
 
 export class FlushFlight extends Flight implements StoredWaiter {
   readonly #context: NodeContext;
-  /** So many members must hold the stamp. */
+  /** The number of members that must hold the mark. */
   #needed: number;
   #done: FlushDone | undefined;
   #waiting: NodeId[] = [];
   #storedBy: NodeId[] = [];
-  /** Started anew before they held the stamp. They do not count: with a disk they may have lost what they voted for. */
+  /**
+   * Members that restarted before storing the mark. They do not count, since they may have lost the record of
+   * their votes.
+   */
   readonly #reborn: NodeId[] = [];
-  /** Undefined while the own disk has not answered. */
+  /** Undefined until local storage has answered. */
   #storedHere: boolean | undefined = undefined;
   #isOvertakenHere = false;
-  /** So many hold the stamp that each linearizable read meets one of them. */
+  /** True once enough members hold the mark that every linearizable read includes one. */
   #isEnough = false;
   readonly #wMost: number;
   readonly #wLeast: number;
   #stamp: Stamp = STAMP_NONE;
   readonly #database: number | undefined;
-  /** First the clocks are asked for, then the stamp is sent. */
+  /** True in phase 1. */
   #learning = true;
-  /** Our own clock, and those that answered. */
+  /** The number of clocks collected, including this node's. */
   #clocks = 1;
-  /** All but the least W-1: then each acknowledged write is on a node that was asked. And those that must hold the stamp. */
+  /**
+   * All members but the smallest W minus 1, so that every acknowledged write is on one that answered; and at
+   * least `#needed`.
+   */
   #clocksNeeded = 1;
 
   /**
-   * @param database all if left out
-   * @param wMost acknowledgements a write waits for, under the policy for which these are most
-   * @param wLeast the same, where they are fewest
+   * @param database undefined to flush all databases
+   * @param wMost the greatest W among the policies
+   * @param wLeast the smallest W among the policies
    */
   constructor(
     context: NodeContext,
@@ -77,7 +85,10 @@ export class FlushFlight extends Flight implements StoredWaiter {
     this.#done = done;
   }
 
-  /** By the members and the lists of owners of now. So many may miss the flush stamp as any read quorum leaves out less. */
+  /**
+   * Returns how many members must hold the mark under the current topology, so that every read quorum
+   * includes one.
+   */
   #neededNow(): number {
     const { topology } = this.#context;
     const { read, other } = topology;
@@ -107,12 +118,12 @@ export class FlushFlight extends Flight implements StoredWaiter {
     this.#learn();
   }
 
-  /** Asks the members for their clocks. */
+  /** Phase 1: asks the members for their clocks. */
   #learn(): void {
     const context = this.#context;
     const live = [...context.links.all()].filter((link) => link.live);
     const least = quorumOf(this.#wLeast, context.n) - 1;
-    // Whoever is down cannot be asked; what only those hold above our clock outlives the flush.
+    // Members that are down cannot be asked. A row above the mark that only they hold survives the flush.
     const wanted = Math.max(this.#needed, context.topology.members.length - least);
     this.#clocksNeeded = Math.min(wanted, 1 + live.length);
     for (const link of live) {
@@ -124,7 +135,7 @@ export class FlushFlight extends Flight implements StoredWaiter {
     this.#advanceLearning();
   }
 
-  /** Another epoch is in force: who came is told too, who went is not waited for, and others are enough. */
+  /** On a new epoch, includes new members, stops waiting for removed ones, and recomputes the quorum. */
   override topologyChanged(): void {
     const context = this.#context;
     const { links, topology } = context;
@@ -148,7 +159,7 @@ export class FlushFlight extends Flight implements StoredWaiter {
     this.#advance();
   }
 
-  /** A member's clock: the flush must be stamped above everything it has seen. */
+  /** Handles a member's clock. The mark must exceed every timestamp that the member has seen. */
   override readStamp(link: Link, stamp: Stamp): void {
     if (!this.#learning || !this.#heard(link.member.id)) return;
     observeStamp(this.#context, stamp);
@@ -168,7 +179,7 @@ export class FlushFlight extends Flight implements StoredWaiter {
     }
   }
 
-  /** Ends the flight before anything was sent. */
+  /** Fails the flush before the mark was sent. */
   #refuse(error: CodedError): void {
     const { flights, openFlushes, self } = this.#context;
     this.#answer(error);
@@ -210,7 +221,7 @@ export class FlushFlight extends Flight implements StoredWaiter {
     this.#advance();
   }
 
-  /** The flush stamp goes out again to a member that acknowledged it and was started anew: see `WriteFlight`. */
+  /** Resends the mark to a member that acknowledged it and then restarted, as `QuorumWrite` does. */
   override peerReborn(peer: NodeId): void {
     const at = this.#storedBy.indexOf(peer);
     if (at < 0) {
@@ -234,7 +245,7 @@ export class FlushFlight extends Flight implements StoredWaiter {
   }
 
   override peerLost(peer: NodeId): void {
-    // Who is no member any more: that is told at once by `topologyChanged`.
+    // `topologyChanged` handles removed members.
     if (!this.#context.topology.has(peer) || !this.#heard(peer)) return;
     if (this.#learning) this.#advanceLearning();
     else this.#advance();
@@ -251,7 +262,8 @@ export class FlushFlight extends Flight implements StoredWaiter {
     const holders = this.#storedBy.length + (this.#storedHere === true ? 1 : 0);
     const awaited = this.#waiting.length + (this.#storedHere === undefined ? 1 : 0);
     if (holders >= this.#needed) this.#isEnough = true;
-    // The other live members are waited for: one that has not heard of it may stamp a write below it, unless the key is linearizable.
+    // Wait for the other live members too: one that lacks the mark may timestamp a write below it, unless the
+    // key is linearizable.
     if (this.#isEnough && this.#waiting.length === 0) this.#answer(undefined);
     else if (holders + awaited < this.#needed) {
       const message =

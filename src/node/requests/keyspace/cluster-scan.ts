@@ -1,14 +1,14 @@
 /**
- * Scans and counts over the whole cluster.
+ * Cluster-wide scans (SCAN) and counts (DBSIZE).
  *
- * A scan walks round the ring with a cursor. That is a position: slot * 2^32 + Murmur3 of the key, so that it is a
- * plain number, needs no state on any node, and a key that is there from the first page to the last is met whatever
- * else comes and goes. A page asks R replicas for the keys from the cursor on; each answers how far its answer reaches;
- * the shortest reach is the next cursor, and the newest stamp of a key says whether it is live (of siblings: any that
- * is live).
+ * A scan cursor is a position on the ring: slot * 2^32 + Murmur3 of the key. It is a plain number and needs
+ * no state on any node, and a key that exists throughout a scan is returned regardless of other changes.
  *
- * Who is lost on the way, or refuses, is replaced by a replica that was not asked yet; only when there
- * is none does the page or the count fail.
+ * For each page, R replicas list their keys from the cursor on, and report how far their lists reach. The
+ * shortest reach becomes the next cursor. A key's newest timestamp determines whether it is live; with
+ * siblings, any live version suffices.
+ *
+ * A replica that is lost or refuses is replaced by another. A page or count fails only if none is left.
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -31,17 +31,18 @@ import { Flight } from '../../shared/in-flight-requests.ts';
 import type { LocalScans } from './local-scans.ts';
 
 const hashSpan = 0x1_0000_0000;
-/** Runs of slots one page may walk before it answers with what it has. */
+/** The most runs of slots that one page covers. A run is a range of slots with the same replicas. */
 const runsMax = 64;
-/** Bytes of keys after which a page ends. */
+/** A page ends after this many bytes of keys. */
 const pageKeyBytesMax = 4 * 1024 * 1024;
 
-/** Whether a replica's word on a key counts more than that of another. */
+/** Returns true if one replica's entry for a key takes precedence over another's. */
 function tellsMore(row: ScanRow, known: ScanRow): boolean {
   const order = compareStamps(row.stamp, known.stamp);
-  // One of two that hold the same row may know more: a flush, or that its time is over.
+  // Of two replicas with the same row, one may know that it was flushed or has expired.
   if (order === 0) return !row.live;
-  // Siblings are not later than what has the lesser stamp: together they may be alive, and what is must be listed.
+  // A row with siblings does not supersede one with a lesser timestamp. Their merge may be live, and a live
+  // key must be listed.
   return isMade(order > 0 ? row.stamp : known.stamp) ? row.live : order > 0;
 }
 
@@ -52,26 +53,26 @@ export class ScanFlight extends Flight {
   readonly #rWished: number;
   #r = 1;
   readonly #done: ScanDone;
-  /** Whose keys are listed; undefined for those of all databases. */
+  /** The database to list; undefined for all. */
   readonly #database: number | undefined;
-  /** The first position that is not looked at. */
+  /** The exclusive end position. */
   readonly #end: number;
   #cursor: number;
   #slotEnd = 0;
   #entries: ScanEntry[] = [];
   #keyBytes = 0;
   #runs = 0;
-  /** Replicas that are reached and may not list this run. */
+  /** The number of reachable replicas that may not list this run. */
   #notReady = 0;
-  /** Of this run: the answers, who was asked, and who of those did not answer yet. */
+  /** For the current run: the replies, the replicas asked, and those whose reply is outstanding. */
   #pages: { cursorNext: number; rows: readonly ScanRow[] }[] = [];
   #asked: NodeId[] = [];
   #waiting: NodeId[] = [];
   #finished = false;
-  /** Times a run was asked for: what comes late for another one is not wanted. */
+  /** Counts the runs requested, so that late local results for an earlier run are discarded. */
   #runsAsked = 0;
 
-  /** @param r replicas a page is made of; all of them where they are fewer */
+  /** @param r the number of replicas to merge per page, capped at the size of the replica set */
   constructor(
     context: NodeContext,
     local: LocalScans,
@@ -100,7 +101,7 @@ export class ScanFlight extends Flight {
     else this.#finishAll();
   }
 
-  /** Asks the replicas of the slots at the cursor, as many slots as share the same replicas. */
+  /** Requests the run at the cursor: the longest range of slots with the same replicas. */
   #askRun(): void {
     const slot = Math.floor(this.#cursor / hashSpan);
     const replicas = this.#table.preferenceList(slot);
@@ -114,19 +115,19 @@ export class ScanFlight extends Flight {
     this.#askEnough();
   }
 
-  /** The owners of now. */
+  /** The table that currently serves reads. */
   get #table(): Table {
     return this.#context.topology.read;
   }
 
-  /** Another epoch is in force: the run under way begins anew at the cursor, with the owners of now. */
+  /** Restarts the current run at the cursor, with the new epoch's replicas. */
   override topologyChanged(): void {
     if (this.#finished) return;
     this.#context.flights.renumber(this);
     this.#askRun();
   }
 
-  /** Asks as many replicas as R answers still lack, each once a run; fails when there are too few. */
+  /** Asks further replicas, each once per run, until R replies are possible. Fails if there are too few. */
   #askEnough(): void {
     while (!this.#finished && this.#pages.length + this.#waiting.length < this.#r) {
       const { selfIsReplica, remotesLive } = this.#context.plans.of(Math.floor(this.#cursor / hashSpan));
@@ -165,7 +166,7 @@ export class ScanFlight extends Flight {
     else writeScan(writer, this.id, timeoutMs, this.#cursor, this.#slotEnd, this.#count);
   }
 
-  /** End of the run of slots, from `slot` on, that have the same replicas in whatever order. */
+  /** Returns the end of the run of slots from `slot` that have the same replicas, in any order. */
   #runEnd(slot: number, replicas: readonly NodeId[]): number {
     const step = SLOT_COUNT / this.#table.partitionCount;
     const last = this.#end / hashSpan;
@@ -181,7 +182,7 @@ export class ScanFlight extends Flight {
   override scanReply(peer: NodeId, cursorNext: number, rows: readonly ScanRow[]): void {
     const at = this.#waiting.indexOf(peer);
     if (this.#finished || at < 0) return;
-    // Not an answer to what was asked: one that was delivered twice, or nonsense.
+    // Ignore a duplicate or invalid reply.
     if (cursorNext <= this.#cursor || cursorNext > this.#slotEnd * hashSpan) return;
     this.#waiting.splice(at, 1);
     this.#pages.push({ cursorNext, rows });
@@ -231,7 +232,7 @@ export class ScanFlight extends Flight {
 
   override peerLost(peer: NodeId): void {
     const at = this.#waiting.indexOf(peer);
-    // Who is no member any more: the run is about to begin anew.
+    // For a removed member, `topologyChanged` follows and restarts the run.
     if (this.#finished || at < 0 || !this.#context.topology.has(peer)) return;
     this.#waiting.splice(at, 1);
     this.#askEnough();
@@ -251,8 +252,8 @@ export class ScanFlight extends Flight {
 }
 
 /**
- * Counts live keys, of slots or of databases (`slotCounted`): each partition is counted by its first live replica. What a replica does not count,
- * because it was lost or refused, is counted by a flight of its own that asks the next.
+ * Counts the live keys of slots or databases (`slotCounted`). Each partition is counted by its first live
+ * replica. If that is lost or refuses, a nested count asks the next.
  */
 export class CountFlight extends Flight {
   readonly #context: NodeContext;
@@ -260,17 +261,17 @@ export class CountFlight extends Flight {
   #ranges: readonly number[];
   readonly #passedOver: readonly NodeId[];
   readonly #done: CountDone;
-  /** Ranges of slots by who counts them and did not answer yet. */
+  /** The outstanding slot ranges, by the replica that counts them. */
   #shares: Map<NodeId, number[]> = new Map();
-  /** Flights that count what somebody did not. */
+  /** The number of nested counts in progress. */
   #retries = 0;
   #timesAsked = 0;
   #sum = 0;
   #finished = false;
 
   /**
-   * @param ranges as pairs of start and end, in order
-   * @param passedOver who is not to be asked
+   * @param ranges sorted pairs of start and end
+   * @param excluded the nodes not to ask
    */
   constructor(
     context: NodeContext,
@@ -293,10 +294,10 @@ export class CountFlight extends Flight {
     this.#ask();
   }
 
-  /** Another epoch is in force: what is not counted yet is divided anew among the owners of now. */
+  /** Reassigns the outstanding ranges to the new epoch's replicas. */
   override topologyChanged(): void {
     if (this.#finished || this.#shares.size === 0) return;
-    // Who counts needs them in order. They do not overlap, so their bounds in order are the same pairs.
+    // Replicas need sorted ranges. The ranges do not overlap, so sorting their bounds preserves the pairs.
     this.#ranges = [...this.#shares.values()].flat().sort((a, b) => a - b);
     this.#shares = new Map();
     this.#context.flights.renumber(this);
@@ -307,7 +308,7 @@ export class CountFlight extends Flight {
     const context = this.#context;
     const asked = ++this.#timesAsked;
     if (!this.#divide()) {
-      // Who was passed over and is still there refused.
+      // An excluded node that is still live must have refused.
       const refusing = this.#passedOver.filter((id) => context.links.isLive(id)).length;
       this.#finish(quorumError(context, 'read', 0, 1, 'none', refusing));
       return;
@@ -332,7 +333,7 @@ export class CountFlight extends Flight {
     this.#checkDone();
   }
 
-  /** Gives each range of slots to the first live replica; false if one has none. */
+  /** Assigns each range of slots to its first live replica. Returns false if a range has none. */
   #divide(): boolean {
     const { read } = this.#context.topology;
     const step = SLOT_COUNT / read.partitionCount;
@@ -367,10 +368,10 @@ export class CountFlight extends Flight {
     this.peerLost(peer);
   }
 
-  /** The share goes to the next replicas. Each time one more is passed over, so this comes to an end. */
+  /** Passes the peer's share to the next replicas. Each retry excludes one more node, so this terminates. */
   override peerLost(peer: NodeId): void {
     const share = this.#shares.get(peer);
-    // Who is no member any more: its share is about to be given to another.
+    // For a removed member, `topologyChanged` follows and reassigns its share.
     if (this.#finished || share === undefined || !this.#context.topology.has(peer)) return;
     this.#shares.delete(peer);
     this.#retries++;

@@ -1,6 +1,6 @@
 /**
- * Requests on many keys: scan, count, flush. They ask replicas of every partition, or every member, and are
- * refused by the same rules as requests on one key (`src/node/requests/requests.ts`).
+ * Requests on the whole key space: scan, count and flush. They involve replicas of every partition, or every
+ * member, and are subject to the same admission control as key requests (`src/node/requests/requests.ts`).
  */
 
 import { CodedError } from '../../../base/errors.ts';
@@ -15,7 +15,7 @@ import type { LocalScans } from './local-scans.ts';
 
 const hashSpan = 0x1_0000_0000;
 
-/** What a scan or a count may take if the request does not say, milliseconds. */
+/** The default timeout of a scan or count, in milliseconds. */
 const walkTimeoutMs = 30_000;
 
 export class WideRequests {
@@ -31,7 +31,7 @@ export class WideRequests {
     this.#scans = scans;
   }
 
-  /** See `NodeApi.scan`. It looks at all keys of a slot, which may be a whole database. */
+  /** See `NodeApi.scan`. A page examines all keys of a slot, which may be an entire database. */
   scan(cursor: number, count: number, options: RequestOptions, done: ScanDone, database?: number): void {
     const refusal = this.#refusal();
     if (refusal !== undefined) {

@@ -1,7 +1,7 @@
 /**
- * Scans of what this node itself holds: pages of keys for SCAN, counts for DBSIZE, and the clean-up of
- * rows that a flush declared dead. All walk storage in bounded pages, so that a long walk never holds
- * up a turn, and a walk whose asker gave up is dropped.
+ * Scans of local storage: pages of keys for SCAN, counts for DBSIZE, and the background sweep that removes
+ * flushed and expired rows. All read in bounded pages, so that none blocks the event loop. A scan is dropped
+ * when its requester gives up.
  */
 
 import { CodedError } from '../../../base/errors.ts';
@@ -29,26 +29,30 @@ import { type MetRow, type Pass, positionOf, ROWS_KEPT_MAX, SlotOrder } from './
 const hashSpan = 0x1_0000_0000;
 const pageEntries = 512;
 const countEntries = 2048;
-/** A write may be under way for so long, milliseconds. */
+/** An upper bound on how long a write stays in flight, in milliseconds. */
 const underwayMaxMs = 65_536;
 
-/** More keys than this are not looked at to be counted. */
+/** Above this many rows, a count uses storage's row counts instead of scanning. */
 const countWalkedMax = 10_000;
-/** Bytes of keys after which a page ends, so that any page fits a frame many times over. */
+/** A page ends after this many bytes of keys, well below the frame limit. */
 const pageKeyBytesMax = 4 * 1024 * 1024;
-/** Walks under way beyond this are refused. */
+/** The most concurrent scans. Further ones are rejected. */
 const walksMax = 256;
 const pageRowsMax = 10_000;
-/** Between two pages of the slow walk, and between two walks, milliseconds. */
+/** The sweep's pause between pages, in milliseconds. */
 const sweepPauseMs = 250;
-/** The same after a page with nothing to clean: a node that rests is not to be kept busy by it. */
+/**
+ * The longer pause after a page with nothing to clean, so that an idle node stays idle. The next is the pause
+ * between full passes.
+ */
 const sweepLookMs = 1000;
 const roundPauseMs = 30_000;
-/** A flush stamp that could not be stored is laid on again after so long, milliseconds. */
+/** The retry interval for a flush mark that could not be stored, in milliseconds. */
 const flushAgainMs = 1000;
 /**
- * Expired rows are left alone for so long that all clocks agree they are dead, milliseconds, and for as
- * long as most other clocks do not agree with ours: what a clock that jumped ahead took away is gone.
+ * Expired values are kept for this many milliseconds, so that all clocks agree that they are dead. They are
+ * also kept while most peers disagree with this node's clock, because deletion after a clock jump is
+ * irreversible.
  */
 const expiredForMs = 60_000;
 
@@ -58,7 +62,7 @@ export type LocalScanDone = (
   rows: readonly ScanRow[],
 ) => void;
 
-/** Whether somebody still waits for the result of a walk. */
+/** Returns true if the requester still waits for the scan's result. */
 export type Wanted = () => boolean;
 
 interface Walk {
@@ -66,19 +70,19 @@ interface Walk {
   readonly cursor: number;
   readonly count: number;
   readonly rows: ScanRow[];
-  /** Rows of the slot being read, not yet in position order. */
+  /** The rows of the current slot, not yet sorted by position. */
   slotRows: MetRow[];
-  /** The look at the first slot: what the page has no room for is kept for those after it. */
+  /** The pass over the first slot. Rows that do not fit this page are cached for later pages. */
   pass: Pass | undefined;
   slot: number;
-  /** Entries to read next. */
+  /** The number of entries to read next. */
   limit: number;
   keyBytes: number;
   readonly wanted: Wanted;
   readonly done: LocalScanDone;
 }
 
-/** Ranges of the databases that lie in ranges of slots. */
+/** Returns the count ranges of the databases that are stored within the given slot ranges. */
 function placesOfDatabases(ranges: readonly number[]): readonly number[] {
   const places: number[] = [];
   for (let place = SLOT_COUNT + 1; place < SLOT_COUNT + DATABASE_COUNT; place++) {
@@ -97,23 +101,23 @@ export class LocalScans {
   readonly #clockConfirmed: () => boolean;
   readonly #wake: () => void;
   readonly #rowDamaged: (rowKey: RowKey) => void;
-  /** Shown all rows, as the regular walk reads them. */
+  /** Receives every page of rows that the background sweep reads. */
   met: (entries: readonly StorageEntry[]) => void = () => {};
   readonly #order: SlotOrder;
-  /** Walks that wait for the next turn to read their next page. */
+  /** Scans that read their next page in the next event-loop iteration. */
   #ready: (() => void)[] = [];
   #walks = 0;
   #sweepFrom: RowKey = slotStart(0);
   #sweepAt = 0;
   #flushNotedAt = 0;
   #sweepFast = false;
-  /** How many changes of the flush marks there were at the last look; undefined before the first. */
+  /** The count of flush mark changes at the last check; undefined before the first. */
   #flushesSwept: number | undefined = undefined;
   #sweeping = false;
 
   /**
-   * @param clockConfirmed whether most other nodes agree with our wall clock at this moment
-   * @param rowDamaged told of every row that fails its checksum
+   * @param clockConfirmed returns true if most peers currently agree with this node's wall clock
+   * @param rowDamaged called for every row that fails its checksum
    */
   constructor(
     storage: Storage,
@@ -132,7 +136,7 @@ export class LocalScans {
     this.#order = new SlotOrder((rowKey) => this.#rowNow(rowKey), wall);
   }
 
-  /** Reads one more page of every walk under way. Call once a turn. */
+  /** Reads one more page of every scan in progress. Call this once per event-loop iteration. */
   turn(): void {
     if (this.#ready.length === 0) return;
     const ready = this.#ready;
@@ -145,7 +149,7 @@ export class LocalScans {
     this.#wake();
   }
 
-  /** Told of every row that changes in storage. */
+  /** Called for every row that changes in storage. */
   rowChanged(rowKey: RowKey): void {
     this.#order.rowChanged(rowKey);
   }
@@ -155,13 +159,13 @@ export class LocalScans {
       const value = this.#replica.held(rowKey);
       return value === undefined ? undefined : this.#scanRow({ key: rowKey, value }, rowKeySlot(rowKey));
     } catch (error) {
-      // A damaged row, which is counted and mended where it is read.
+      // A corrupt row is counted and repaired when it is read.
       if (error instanceof CodedError) return undefined;
       throw error;
     }
   }
 
-  /** Takes up a walk, or gives the error for one too many. */
+  /** Admits a scan, or returns an error if too many are in progress. */
   #beginWalk(): CodedError | undefined {
     if (this.#walks >= walksMax) {
       return new CodedError('overloaded', 'none', `${walksMax} scans are under way at this node already`);
@@ -171,8 +175,8 @@ export class LocalScans {
   }
 
   /**
-   * Keys at positions in [cursor, slotEnd * 2^32), about `count` of them, and where to go on. `done` is
-   * called once, unless nobody wants it any more.
+   * Lists about `count` keys at positions in [cursor, slotEnd * 2^32), with the next cursor. Calls `done`
+   * once, unless the result is no longer wanted.
    */
   scan(cursor: number, slotEnd: number, count: number, wanted: Wanted, done: LocalScanDone): void {
     const refusal = this.#beginWalk();
@@ -215,7 +219,7 @@ export class LocalScans {
       this.#walks--;
       return;
     }
-    // A slot of many keys has to be read to its end: after a small first bite, larger ones.
+    // A large slot must be read to its end, so start with a small read and grow.
     const limit = walk.limit;
     walk.limit = Math.min(pageEntries, limit * 4);
     this.#storage.range({ from, to: slotStart(walk.slotEnd), limit, headsOnly: true }, (error, entries) => {
@@ -240,25 +244,25 @@ export class LocalScans {
   }
 
   /**
-   * All keys of one hash tag lie in one slot: of a slot with more keys than the page can take only the
-   * first by position are kept, and one beyond them, where the next page begins.
+   * Bounds the memory used for a large slot, such as that of a popular hash tag. Keeps only the first rows by
+   * position, and one more, where the next page begins.
    */
   #trimSlot(walk: Walk): void {
     const enough = walk.pass === undefined ? walk.count - walk.rows.length + 1 : ROWS_KEPT_MAX;
     if (walk.slotRows.length < 2 * (enough + pageEntries)) return;
-    // Numbers alone are sorted ten times as fast as rows.
+    // Sorting numbers is ten times faster than sorting rows.
     const last = Float64Array.from(walk.slotRows, ({ position }) => position).sort()[enough]!;
     walk.slotRows = walk.slotRows.filter(({ position }) => position <= last);
   }
 
-  /** A slot is complete: its rows join the page in order. True when that filled and ended the page. */
+  /** Appends a completely read slot to the page, in order. Returns true if that filled and ended the page. */
   #closeSlot(walk: Walk): boolean {
     const sorted = walk.slotRows.sort((a, b) => a.position - b.position);
     walk.slotRows = [];
     if (walk.pass !== undefined) this.#order.end(walk.pass, walk.cursor, sorted);
     walk.pass = undefined;
     for (const row of sorted) {
-      // A page ends between two positions, never between two keys at one position.
+      // A page never ends between two keys with the same position.
       const full = walk.rows.length >= walk.count || walk.keyBytes >= pageKeyBytesMax;
       if (full && row.position !== walk.rows.at(-1)?.position) {
         walk.done(undefined, row.position, walk.rows);
@@ -280,12 +284,16 @@ export class LocalScans {
     return { position: positionOf(slot, key), key, kind: shownKind(value), live, stamp, expireAt };
   }
 
-  /** Whether a reader is shown something. @param row at least its head */
+  /**
+   * Returns true if a read would return a value.
+   * @param row at least the row's header
+   */
   #isLive(rowKey: RowKey, row: Row): boolean {
     if (!isRowLive(row, this.#wall()) || this.#replica.isFlushed(rowKey, row)) return false;
     const { flushes } = this.#replica;
     if (flushes.changes === 0 || !isSiblingsRow(row)) return true;
-    // Values that a flush met while they were written may all be dead, though the row is not: the next write leaves them out.
+    // If values were written concurrently with a flush, all may be dead although the row is not. The next
+    // write drops them.
     const flushedUpTo = flushes.of(rowKey);
     if (rowTime(row) > stampTime(flushedUpTo) + underwayMaxMs) return true;
     const held = peekStored(this.#storage, rowKey);
@@ -294,15 +302,16 @@ export class LocalScans {
       return liveVersions(held, this.#wall(), flushedUpTo).length > 0;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      return true; // A peer made it up.
+      return true; // A peer sent a malformed row.
     }
   }
 
   /**
-   * Live keys of database 0 in ranges of slots, or those of other databases (`slotCounted`). `done` as for `scan`.
+   * Counts the live keys of database 0 in ranges of slots, or those of other databases (`slotCounted`). Calls
+   * `done` as `scan` does.
    *
-   * Few are looked at one by one. Of many the storage knows the number, if it keeps count; then those that expired lately
-   * are counted too, until they are cleaned up.
+   * Small ranges are scanned. Large ones use storage's row counts, if it keeps them; those include recently
+   * expired keys until they are swept.
    */
   count(
     ranges: readonly number[],
@@ -330,14 +339,14 @@ export class LocalScans {
     });
   }
 
-  /** How many rows storage knows of; 0 if it does not count. */
+  /** Returns storage's row count for the ranges, or 0 if none is available. */
   #knownRows(ranges: readonly number[]): number {
     return (this.#sweepFast ? undefined : this.#storage.countRows?.(ranges)?.rows) ?? 0;
   }
 
   /**
-   * Live keys of databases, one after the other. Of a large one storage knows how many rows its slot has, and the few in it that
-   * are of database 0 are looked at.
+   * Counts the live keys of each database in turn. For a large one, takes storage's row count of its slot and
+   * subtracts the slot's few keys of database 0.
    */
   #countDatabases(
     ranges: readonly number[],
@@ -370,7 +379,7 @@ export class LocalScans {
     }
   }
 
-  /** Live keys whose rows lie between two row keys. */
+  /** Counts the live keys between two row keys. */
   #countBetween(
     from: RowKey,
     to: RowKey,
@@ -393,7 +402,7 @@ export class LocalScans {
     return rowKeyElement(key) === '' && this.#isLive(key, value);
   }
 
-  /** Counts on from `from`, which lies in the range at `at` or in a gap before it. */
+  /** Continues a count at `from`, which is in the range at index `at` or in the gap before it. */
   #countPage(
     ranges: readonly number[],
     at: number,
@@ -406,7 +415,7 @@ export class LocalScans {
       this.#walks--;
       return;
     }
-    // One walk over all ranges: reading what lies between them costs less than an iterator for each.
+    // Scan all ranges in one pass: reading the gaps costs less than an iterator per range.
     const to = slotStart(ranges.at(-1) ?? 0);
     this.#storage.range({ from, to, limit: countEntries, headsOnly: true }, (error, entries) => {
       if (error !== undefined) {
@@ -430,7 +439,7 @@ export class LocalScans {
     });
   }
 
-  /** After a flush: cleans up at full speed, from the beginning. */
+  /** After a flush, restarts the sweep from the beginning at full speed. */
   #heedFlushes(): void {
     const { changes } = this.#replica.flushes;
     this.#flushesSwept ??= changes;
@@ -440,7 +449,7 @@ export class LocalScans {
     this.#sweepFast = true;
   }
 
-  /** A flush stamp that met a full disk is stored once there is space: until it is, no row is dropped here. */
+  /** Retries storing a flush mark that failed on a full disk. No row is dropped until the mark is durable. */
   #noteFlush(now: number): void {
     const replica = this.#replica;
     if (replica.isFlushDurable || now < this.#flushNotedAt) return;
@@ -449,9 +458,8 @@ export class LocalScans {
   }
 
   /**
-   * Cleans up one more page: deletes rows that a flush declared dead, and takes the value out of rows
-   * that expired long ago (the tombstone that is left keeps them dead). Call every tick; it walks all
-   * of storage over and over, slowly unless there was a flush.
+   * Sweeps one more page: deletes flushed rows, and replaces long-expired rows with tombstones. Call this on
+   * every tick. The sweep cycles through all of storage, slowly unless there was a flush.
    */
   sweep(now: number): void {
     this.#noteFlush(now);
@@ -463,10 +471,11 @@ export class LocalScans {
     this.#storage.range({ from, to: slotStart(SLOT_COUNT), limit: pageEntries }, (error, entries) => {
       this.#sweeping = false;
       this.#sweepAt = now + sweepPauseMs;
-      // A flush while this page was read starts over: leave its mark alone.
+      // A flush during this read restarted the sweep, so leave its position alone.
       if (error !== undefined || this.#sweepFrom !== from) return;
       const expiredBefore = this.#clockConfirmed() ? this.#wall() - expiredForMs : Number.NEGATIVE_INFINITY;
-      // The walk meets every row sooner or later: a damaged one is mended without anybody asking for it.
+      // The sweep reads every row eventually, so it also scrubs: corrupt rows are repaired even if no client
+      // reads them.
       if (this.#storage.durable) {
         for (const { key, value } of entries) if (!isRowIntact(key, value)) this.#rowDamaged(key);
       }

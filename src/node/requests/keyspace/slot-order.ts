@@ -1,9 +1,10 @@
 /**
- * The keys of a large slot in the order of a scan.
+ * Caches the keys of a large slot in scan order.
  *
- * A scan goes through a slot by the hashes of its keys, which storage does not know, so that a page takes a look at all of them. A hash tag
- * or a database may have a million. So what the page has no room for is kept, with whatever changes meanwhile, and the
- * pages after it are taken from that. One slot is kept at a time: of two scans in different ones the later is quick.
+ * A scan orders a slot's keys by hash and storage does not, so each page would have to read all of them. A
+ * hash tag or a database may have a million keys. So the keys that do not fit a page are cached, kept
+ * current, and used for the following pages. Only one slot is cached: of two concurrent scans in different
+ * slots, the later one benefits.
  */
 
 import { murmur3 } from '../../../base/murmur3.ts';
@@ -11,33 +12,33 @@ import { type RowKey, rowKeyElement, rowKeySlot, rowKeyUserKey } from '../../../
 import type { ScanRow } from '../../../wire/messages.ts';
 
 const hashSpan = 0x1_0000_0000;
-/** Fewer keys are not worth it. */
+/** Smaller slots are not cached. */
 const rowsLeast = 1000;
-/** So many are kept, some 250 bytes each; a larger slot is looked at again after that. */
+/** The most cached rows, at about 250 bytes each. A larger slot is read again when they are used up. */
 export const ROWS_KEPT_MAX = 20_000;
 const changesMax = 20_000;
-/** Unused for so long it is given up, milliseconds. */
+/** The cache is dropped after this long without use, in milliseconds. */
 const keptForMs = 60_000;
 
-/** A key as a scan met it, and until when that is so. */
+/** A scanned key with its expiry. */
 export interface MetRow extends ScanRow {
-  /** Wall time, milliseconds; 0 for ever. */
+  /** Wall-clock milliseconds; 0 for no expiry. */
   readonly expireAt: number;
 }
 
-/** A look at all keys of a slot. */
+/** A read of all keys of a slot. */
 export interface Pass {
-  /** How many flushes were known when it began. */
+  /** The count of flush mark changes when the pass began. */
   readonly flushes: number;
   readonly slot: number;
-  /** Row keys that were written since it began. */
+  /** Row keys written since the pass began. */
   readonly changed: Set<RowKey>;
 }
 
 interface Kept extends Pass {
-  /** In order of their positions. */
+  /** Sorted by position. */
   rows: readonly MetRow[];
-  /** All keys at positions from `from` up to `end` are among the rows. */
+  /** `rows` contains every key with a position in [from, end). */
   readonly from: number;
   readonly end: number;
 }
@@ -47,7 +48,7 @@ export interface Page {
   readonly rows: readonly ScanRow[];
 }
 
-/** The position of a key: its place in the order of scans. */
+/** Returns a key's position in scan order. */
 export function positionOf(slot: number, key: string): number {
   return slot * hashSpan + murmur3(key);
 }
@@ -59,13 +60,13 @@ export class SlotOrder {
   #kept: Kept | undefined;
   #usedAt = 0;
 
-  /** @param rowOf a row as it is now; undefined if there is none */
+  /** @param rowOf returns the current row, or undefined if there is none */
   constructor(rowOf: (rowKey: RowKey) => MetRow | undefined, wall: () => number) {
     this.#rowOf = rowOf;
     this.#wall = wall;
   }
 
-  /** Told of every row that is written. */
+  /** Called for every row that is written. */
   rowChanged(rowKey: RowKey): void {
     if (this.#pass === undefined && this.#kept === undefined) return;
     const slot = rowKeySlot(rowKey);
@@ -73,27 +74,30 @@ export class SlotOrder {
     if (this.#kept?.slot === slot) this.#kept = noted(this.#kept, rowKey);
   }
 
-  /** A look at all keys of a slot begins: what changes from now on is noted. */
+  /** Begins a pass over a slot, and starts tracking its changes. */
   begin(slot: number, flushes: number): Pass {
     this.#pass = { slot, flushes, changed: new Set() };
     return this.#pass;
   }
 
   /**
-   * The look is over.
-   * @param rows in order; all there are from `from` on, or if they are `ROWS_KEPT_MAX` or more, the first ones
+   * Ends a pass, and caches its rows if there are enough.
+   * @param rows the sorted rows from position `from`: all of them, or at least the first `CACHED_ROWS_MAX`
    */
   end(pass: Pass, from: number, rows: readonly MetRow[]): void {
     if (this.#pass !== pass) return;
     this.#pass = undefined;
     if (rows.length < rowsLeast) return;
-    // The last one may share its position with others that are not here.
+    // The last row may share its position with rows that were trimmed.
     const end = rows.length < ROWS_KEPT_MAX ? (pass.slot + 1) * hashSpan : rows.at(-1)!.position;
     this.#kept = { ...pass, from, end, rows };
     this.#usedAt = this.#wall();
   }
 
-  /** About `count` keys from a cursor on; undefined if they are not kept, or there was a flush since. */
+  /**
+   * Returns about `count` keys from a cursor, or undefined if they are not cached or a flush has happened
+   * since.
+   */
   page(cursor: number, count: number, bytesMax: number, flushes: number): Page | undefined {
     const kept = this.#kept;
     if (kept === undefined || kept.flushes !== flushes || cursor < kept.from || cursor >= kept.end)
@@ -103,7 +107,7 @@ export class SlotOrder {
     const { rows, end } = kept;
     const first = placeOf(rows, cursor);
     let [at, bytes] = [first, 0];
-    // A page ends between two positions, never between two keys at one position.
+    // A page never ends between two keys with the same position.
     const isFull = (): boolean => at - first >= count || bytes >= bytesMax;
     while (at < rows.length && !(isFull() && rows[at]!.position !== rows[at - 1]?.position)) {
       if (rows[at]!.position >= end) break;
@@ -115,7 +119,7 @@ export class SlotOrder {
     return { cursorNext: Math.min(end, rows[at]?.position ?? end), rows: page };
   }
 
-  /** Puts what was written meanwhile in its place. */
+  /** Merges the rows written since the last page into the cache. */
   #renew(kept: Kept): void {
     const changed: MetRow[] = [];
     for (const rowKey of kept.changed) {
@@ -128,19 +132,19 @@ export class SlotOrder {
     kept.rows = [...rows, ...changed].sort((a, b) => a.position - b.position);
   }
 
-  /** Gives up what nobody uses. Call now and then. */
+  /** Drops an unused cache. Call this periodically. */
   tick(): void {
     if (this.#kept !== undefined && Math.abs(this.#wall() - this.#usedAt) > keptForMs) this.#kept = undefined;
   }
 }
 
-/** Undefined if it is too much: then all keys are to be looked at again. */
+/** Records a change. Returns undefined if there are too many, in which case the slot must be read again. */
 function noted<T extends Pass>(pass: T, rowKey: RowKey): T | undefined {
   pass.changed.add(rowKey);
   return pass.changed.size > changesMax ? undefined : pass;
 }
 
-/** The place of the first row that is not before `position`. */
+/** Returns the index of the first row at or after `position`. */
 function placeOf(rows: readonly MetRow[], position: number): number {
   let [low, high] = [0, rows.length];
   while (low < high) {

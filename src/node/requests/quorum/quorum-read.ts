@@ -1,18 +1,18 @@
 /**
- * A quorum read in flight.
+ * The coordinator's side of a quorum read, followed by its read-repair helpers. See "Quorum reads" in
+ * docs/internals/requests.md.
  *
- * The node asks itself and R-1 other replicas, telling them the stamp it holds. A replica answers "the same", "mine is
- * older: this stamp", or with its newer row. Enough answers make the result; those behind are handed the winner: before
- * the answer under a linearizable policy, so that no later read sees an older value (ABD, Attiya, Bar-Noy and Dolev
- * 1995), after it otherwise.
+ * The coordinator reads its own row and sends its timestamp to R-1 other replicas. Each replies that it has
+ * the same row, or with an older timestamp, or with a newer row. R replies are reconciled, and stale replicas
+ * are repaired. With a strict quorum and R+W>N, the repair is a blocking write-back, so that no later read
+ * sees an older value (ABD: Attiya, Bar-Noy and Dolev 1995). Otherwise it follows the reply.
  *
- * While a change of the topology moves the partition, some nodes read the old owners and some the new. What a
- * linearizable read answers must then be held by enough of both lists: the next reader may ask the other one. So
- * such a read prefers nodes that are on both, and writes back to both. When another epoch comes into force while it
- * is under way it begins anew, with what is left of its time.
+ * During rebalancing, some nodes read the old replica set and some the new. The result of a linearizable read
+ * must then be on enough replicas of both, so the read prefers nodes that are in both and writes back to
+ * both. If a new epoch changes the replica sets, the read restarts with its remaining time.
  *
- * Unless the policy is strict, stand-ins answer for replicas that are missing, from the hints they keep;
- * so may this node, if it is no replica.
+ * In a sloppy quorum, fallback nodes answer for missing replicas from their hints. The coordinator may be one
+ * of them.
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -41,25 +41,28 @@ import {
 } from '../../shared/context.ts';
 import { Flight } from '../../shared/in-flight-requests.ts';
 
-/** The winning row (dead or alive, undefined for none), and its stamp. */
+/** Receives the reconciled row, live or not, and its timestamp. The row is undefined if there is none. */
 export type ReadFlightDone = (error: CodedError | undefined, row: Row | undefined, stamp: Stamp) => void;
 
 export interface ReadRequest {
   readonly rowKey: RowKey;
   readonly plan: Plan;
   readonly policy: Policy;
-  /** Monotonic time. */
+  /** Monotonic milliseconds. */
   readonly deadline: number;
-  /** Learn the greatest stamp, not the row: the first phase of a strict write. */
+  /** Fetch only the greatest timestamp: the first phase of an ABD write. */
   readonly stampOnly?: boolean;
   /**
-   * For our own damaged row: nobody is answered, so nothing is written back for later reads; with N=2 our own replica
-   * would have to take what it may not take before it is mended.
+   * The read repairs a corrupt local row. No client sees the result, so there is no write-back, which with
+   * N=2 would need the corrupt replica itself.
    */
   readonly mending?: boolean;
-  /** This node leads the slot, and knows what is in its redo records. */
+  /**
+   * The reader is the slot's leader. It knows the pending rows, so replicas answer even if an unapplied
+   * record contains the key.
+   */
   readonly asLeader?: boolean;
-  /** Of the others so many may say that theirs is damaged too: the rest is then enough. */
+  /** How many other replicas may report a corrupt row, each reducing the quorum by one. */
   readonly damagedBearable?: number;
 }
 
@@ -67,7 +70,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
   readonly #context: NodeContext;
   readonly #rowKey: RowKey;
   #plan: Plan;
-  /** The second list of owners, where enough must hold what is answered; undefined where that does not matter. */
+  /** The second replica set, if enough of it must also hold the result. */
   #second: readonly NodeId[] | undefined = undefined;
   readonly policy: Policy;
   readonly #mending: boolean;
@@ -77,29 +80,29 @@ export class ReadFlight extends Flight implements ReadWaiter {
   readonly #stampOnly: boolean;
   #core: ReadCore;
   #done: ReadFlightDone[];
-  /** Stamp the neighbours were told we hold. */
+  /** The local timestamp that was sent to the peers. */
   #stampSent: Stamp = STAMP_NONE;
   #nextRemote = 0;
   #nextStandIn = 0;
-  /** Neighbours asked and not heard from. */
+  /** Peers whose reply is outstanding. */
   #waiting: NodeId[] = [];
   #localWaiting = false;
-  /** Who hears of our own row; undefined for this flight itself, as it is unless the read began anew. */
+  /** The receiver of the local row after a restart of the read. Undefined means this object. */
   #localReader: ReadWaiter | undefined = undefined;
-  /** This node is not ready: its own row counts for nothing in a read. */
+  /** True if this node is a replica but may not answer, so its row does not count. */
   #localForgetful = false;
-  /** Replicas that are reached and may not answer, ourselves included. */
+  /** The number of reachable replicas that may not answer, including this node. */
   #notReady = 0;
-  /** Our own row fails its checksum. */
+  /** True if the local row fails its checksum. */
   #localDamaged = false;
-  /** When the first neighbour was asked, and when the last one was (by a hedge, or after a loss). */
+  /** When the first peer was asked, and when the latest was (by a hedge or after a failure). */
   #askedFirstAt = 0;
   #askedAt = 0;
   #askedLast: NodeId = '';
   #hedgeAt = Number.POSITIVE_INFINITY;
-  /** Holders still missing before a linearizable read may answer; 0 while not writing back. */
+  /** True while a linearizable read waits for its write-back. */
   #writingBack = false;
-  /** The horizon under which a replica held the winner when it answered; 0 if that is not known. */
+  /** The tombstone horizon of a replica that replied with the reconciled row; 0 if unknown. */
   #horizon = 0;
   #finished = false;
 
@@ -121,7 +124,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
     return new ReadCore(quorumOf(this.policy.r, plan.replicas.length), this.#rowKey);
   }
 
-  /** Another reader of the same key in the same turn. */
+  /** Adds another reader of the same key from the same event-loop iteration. */
   join(done: ReadFlightDone): void {
     this.#done.push(done);
   }
@@ -137,14 +140,14 @@ export class ReadFlight extends Flight implements ReadWaiter {
     context.hedgeBudget.earn();
     if (this.#localWaiting) context.replica.read(this.#rowKey, this);
     if (this.#finished) return;
-    // Even while our own row waits to become durable, the neighbours can be asked.
+    // The peers can be asked while the local row is still becoming durable.
     this.#askEnough();
   }
 
-  /** Finds out who counts. False if they are too few: then the read has failed. */
+  /** Determines which nodes may answer. If there are too few, fails the read and returns false. */
   #prepare(): boolean {
     const context = this.#context;
-    // A replica that may have forgotten something asks the others, and holds what they answer.
+    // A replica that may have lost data, or has the key in an unapplied record, does not count itself.
     const strict = isLinearizable(this.policy, context.n);
     const { readiness } = context;
     const { selfIsReplica, otherMask } = this.#plan;
@@ -162,7 +165,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
     return false;
   }
 
-  /** Another epoch is in force: with other owners, all that was asked and heard counts for nothing. */
+  /** Restarts the read if the new epoch has different replica sets, discarding all replies. */
   override topologyChanged(): void {
     const context = this.#context;
     if (this.#finished) return;
@@ -193,7 +196,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
     if (!this.#finished) this.#askEnough();
   }
 
-  /** Asks as many neighbours as a quorum still lacks; fails when there are too few. */
+  /** Asks as many peers as the quorum still lacks. Fails the read if there are too few. */
   #askEnough(): void {
     while (this.#possible() < this.#core.needed && this.#askNext());
     if (this.#second !== undefined) this.#askSecond(this.#second);
@@ -202,7 +205,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
     if (isOpen) this.#concludeIfEnough();
   }
 
-  /** Asks more of the replicas, as long as those on the second list could not make its quorum of holders. */
+  /** Asks further replicas until those in the second replica set could form its quorum of holders. */
   #askSecond(second: readonly NodeId[]): void {
     const { remotesLive } = this.#plan;
     const needed = holdersNeeded(this.policy, second.length);
@@ -213,7 +216,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
     }
   }
 
-  /** Whether a node that was asked may yet say that it holds the winner, and spare the second list a write. */
+  /** Returns true if an outstanding reply could make the write-back to the second replica set unnecessary. */
   #mayHearMore(): boolean {
     const second = this.#second;
     if (second === undefined || this.#writingBack || compareStamps(this.#core.stamp, STAMP_NONE) === 0)
@@ -233,7 +236,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
 
   #heardHere(error: CodedError | undefined, stamp: Stamp, row: Row | undefined): void {
     this.#localWaiting = false;
-    // While a winner is being written back, the acknowledgements are for that winner and no other.
+    // The reconciled row must not change during the write-back, since the acknowledgements refer to it.
     if (this.#finished || this.#writingBack) return;
     if (error !== undefined) {
       this.#localDamaged = error.code === 'corrupt' && this.#plan.selfIsReplica;
@@ -242,14 +245,14 @@ export class ReadFlight extends Flight implements ReadWaiter {
     }
     if (this.#waiting.length === 0) this.#stampSent = stamp;
     const { replica, self } = this.#context;
-    // Only who waits for what it hands on has to care.
+    // Only a blocking write-back needs the horizon.
     const isReady = row !== undefined && this.policy.strict && this.#plan.selfIsReplica;
-    // Where stamps alone are learned the greatest counts, though a row be here: of siblings too.
+    // For a timestamp-only read, ignore the row, so that the greatest timestamp wins even among siblings.
     const shown = this.#stampOnly ? undefined : row;
     this.#answer(self, stamp, shown, isReady ? horizonOfRow(replica, this.#rowKey) : 0);
   }
 
-  /** Asks the next neighbour. False when there is none left. */
+  /** Asks the next replica or fallback node. Returns false if none is left. */
   #askNext(): boolean {
     const context = this.#context;
     while (this.#nextRemote < this.#plan.remotesLive.length) {
@@ -260,7 +263,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
     return !this.policy.strict && this.#askStandIn();
   }
 
-  /** Asks the next stand-in, this node included where it is one. False when there is none left. */
+  /** Asks the next fallback node, which may be this node. Returns false if none is left. */
   #askStandIn(): boolean {
     const context = this.#context;
     const { standIns } = this.#plan;
@@ -296,7 +299,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
       this.#stampSent,
       isLinearizable(this.policy, context.n),
       this.#asLeader,
-      // Who asks all replicas has each of them check its copy.
+      // At R=N, every replica reads and verifies its whole row.
       this.policy.r < context.n,
     );
     return true;
@@ -306,7 +309,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
     if (now < this.#hedgeAt || this.#writingBack || this.#waiting.length === 0) return;
     this.#hedgeAt = Number.POSITIVE_INFINITY;
     if (this.#core.isEnough) {
-      // Only the second list is not known to hold the winner yet, and whoever was asked is slow.
+      // Only the second replica set is unconfirmed, and the peer that could confirm it is slow.
       this.#conclude();
     } else if (this.#nextRemote < this.#plan.remotesLive.length && this.#context.hedgeBudget.spend()) {
       if (this.#askNext()) this.#context.tally.hedges++;
@@ -318,7 +321,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
   }
 
   override readStamp(link: Link, stamp: Stamp): void {
-    // A stamp without a row, above what we sent, would be taken for a flush.
+    // A greater timestamp without a row would be mistaken for a flush mark.
     if (!this.#stampOnly && compareStamps(stamp, this.#stampSent) > 0) {
       throw new CodedError('protocol', 'none', 'a READ_STAMP above the stamp that was asked about');
     }
@@ -351,7 +354,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
     this.#core.add(from, stamp, row);
     const after = this.#core.stamp;
     const wasWinner = compareStamps(after, before) === 0;
-    // Siblings of two replicas, merged: nobody held them together.
+    // A row merged from the siblings of two replicas was held by neither, so it has no horizon.
     if (compareStamps(after, stamp) === 0)
       this.#horizon = wasWinner ? Math.max(this.#horizon, horizon) : horizon;
     else if (!wasWinner) this.#horizon = 0;
@@ -377,7 +380,9 @@ export class ReadFlight extends Flight implements ReadWaiter {
     this.#repairAfter();
   }
 
-  /** Whether enough are known to hold the winner, in each list that later readers may ask. */
+  /**
+   * Returns true if enough replicas hold the reconciled row, in each replica set that later reads may use.
+   */
   #isHeld(): boolean {
     const { replicas } = this.#plan;
     return this.#isHeldIn(replicas) && (this.#second === undefined || this.#isHeldIn(this.#second));
@@ -388,20 +393,20 @@ export class ReadFlight extends Flight implements ReadWaiter {
   }
 
   #repairAfter(): void {
-    // A stand-in that knows nothing lacks nothing.
+    // Fallback nodes need no repair.
     const behind = this.#core.behind().filter((peer) => this.#plan.replicas.includes(peer));
     if (behind.length === 0) return;
     this.#context.tally.repairsAfter += behind.length;
     for (const peer of behind) this.#hand(peer, 0);
   }
 
-  /** Hands the winner to a replica, ourselves included. False when it cannot be reached. */
+  /** Sends the reconciled row to a replica, possibly this node. Returns false if it cannot be delivered. */
   #hand(peer: NodeId, id: number): boolean {
     const context = this.#context;
     if (peer !== context.self) return handWinner(context, peer, id, this.#rowKey, this.#core, this.#horizon);
     const core = this.#core;
     const stored = (error?: CodedError): void => {
-      // If the read began anew meanwhile it may have found another winner, of which this says nothing.
+      // If the read has restarted, this acknowledgement may be for a different row.
       if (core !== this.#core) return;
       if (error === undefined) this.storedBy(peer);
       else this.refusedBy(peer, error.code);
@@ -419,7 +424,8 @@ export class ReadFlight extends Flight implements ReadWaiter {
     }
     this.#writingBack = true;
     context.tally.repairsBlocking++;
-    // Everyone not known to hold it is handed it: a replica that did not answer may have to count.
+    // Send the row to every replica not known to hold it: one that has not replied may be needed for the
+    // quorum.
     const behind = this.#core.behind();
     const unasked = this.#plan.remotesLive.slice(this.#nextRemote);
     const { selfIsReplica, selfIsTarget, othersLive } = this.#plan;
@@ -429,7 +435,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
       if (selfIsTarget && !selfIsReplica) handed.push(context.self);
       handed.push(...othersLive);
     }
-    // All first: our own replica may answer within the call.
+    // Register all of them first, because the local replica may acknowledge synchronously.
     this.#waiting = [...handed];
     for (const peer of handed) {
       if (!this.#finished && !this.#hand(peer, this.id)) this.#lose(peer);
@@ -460,11 +466,11 @@ export class ReadFlight extends Flight implements ReadWaiter {
   }
 
   override peerLost(peer: NodeId): void {
-    // Who is no member any more: this flight is about to begin anew.
+    // For a removed member, `topologyChanged` follows and restarts the read.
     if (this.#context.topology.has(peer)) this.#lose(peer);
   }
 
-  /** A holder of the winner may have lost it: it is handed the winner like those that never held it. */
+  /** A restarted holder may have lost the reconciled row, so it gets the write-back too. */
   override peerReborn(peer: NodeId): void {
     if (!this.#core.reborn(peer) || !this.#writingBack || this.#finished) return;
     this.#waiting.push(peer);
@@ -479,7 +485,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
     else this.#askEnough();
   }
 
-  /** Fails when the answers under way cannot make a quorum any more. */
+  /** Fails the read if the outstanding replies can no longer form a quorum. */
   #checkReachable(): void {
     if (this.#finished) return;
     if (this.#writingBack) {
@@ -492,7 +498,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
     this.#fail(quorumError(this.#context, 'read', possible, this.#core.needed, 'none', this.#notReady));
   }
 
-  /** Fails when too few of a list hold the winner or may yet be given it. */
+  /** Fails the read if too few replicas of a set hold the reconciled row or may still acknowledge it. */
   #checkHolders(list: readonly NodeId[]): void {
     if (this.#finished) return;
     const error = holdersError(this.#context, this.#core, this.policy, list, this.#waiting);
@@ -523,14 +529,14 @@ export class ReadFlight extends Flight implements ReadWaiter {
   }
 }
 
-/** Whether so many owners of a list are known to hold the winner that every later read of it meets one. */
+/** Returns true if enough replicas of a set hold the reconciled row that every later read includes one. */
 export function isWinnerHeld(core: ReadCore, policy: Policy, list: readonly NodeId[]): boolean {
   return core.holders(list) >= holdersNeeded(policy, list.length);
 }
 
 /**
- * Why too few owners of a list will hold the winner; undefined as long as enough may.
- * @param waiting those who were handed it and have not acknowledged it yet
+ * Returns an error if too few replicas of a set can still come to hold the reconciled row.
+ * @param waiting the replicas whose acknowledgement is outstanding
  */
 export function holdersError(
   context: NodeContext,
@@ -541,15 +547,15 @@ export function holdersError(
 ): CodedError | undefined {
   const possible = core.holders(list) + waiting.filter((id) => list.includes(id)).length;
   const needed = holdersNeeded(policy, list.length);
-  // Whoever may not answer a read may take what it found.
+  // A replica that may not answer reads can still store the write-back, so none counts as not ready.
   return possible < needed ? quorumError(context, 'read', possible, needed, 'none', 0) : undefined;
 }
 
 /**
- * Hands the winner to another replica.
- * @param id of the flight that waits for the acknowledgement; 0 for none
- * @param horizon the one under which a replica held the winner; 0 if that is not known
- * @returns false when it cannot be reached
+ * Sends a read-repair write with the reconciled row to a remote replica.
+ * @param id the request that awaits the acknowledgement; 0 for none
+ * @param horizon the tombstone horizon of a replica that held the row; 0 if unknown
+ * @returns false if the replica is unreachable
  */
 export function handWinner(
   context: NodeContext,
@@ -568,7 +574,7 @@ export function handWinner(
   return true;
 }
 
-/** Hands the winner to this node's own replica. False for one that is stamped beyond belief. */
+/** Applies a read-repair write to the local replica. Returns false if the timestamp is too far ahead. */
 export function handWinnerHere(
   context: NodeContext,
   rowKey: RowKey,
@@ -578,7 +584,8 @@ export function handWinnerHere(
 ): boolean {
   assert(row !== undefined || !isMade(stamp), 'what is handed on without a row is a flush');
   if (isTooFarAhead(context, stamp)) return false;
-  // Once more: what was beyond belief when it came may not be so now, and no row is stored unobserved.
+  // Observe again: a timestamp that was too far ahead on arrival may be acceptable now, and every stored row
+  // must advance the HLC.
   if (row === undefined) {
     observeStamp(context, stamp);
     context.replica.flushUpTo(stamp, waiter, databaseOf(rowKey, 2));
@@ -589,7 +596,7 @@ export function handWinnerHere(
   return true;
 }
 
-/** Our own row is damaged, and the others made the quorum without it: what they hold takes its place. */
+/** Replaces a corrupt local row with the row reconciled from the other replicas. */
 export function mendWithWinner(
   context: NodeContext,
   rowKey: RowKey,
@@ -601,7 +608,8 @@ export function mendWithWinner(
   if (isLinearizable(policy, context.n)) {
     if (context.replica.replaceDamaged(rowKey, row, timestampNow(context))) context.tally.repairsAfter++;
   } else if (row !== undefined) {
-    // Who asked fewer, or stand-ins, may not have met the newest row: only what is not older takes its place.
+    // A smaller or sloppy quorum may have missed the newest row, so replace the local one only if this is not
+    // older.
     context.tally.repairsAfter++;
     context.replica.merge(rowKey, row, undefined);
   }

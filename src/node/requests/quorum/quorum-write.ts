@@ -1,23 +1,24 @@
 /**
- * A quorum write in flight.
+ * The coordinator's side of a quorum write, followed by helpers for writers such as `nextStamp`. See "Quorum
+ * writes" in docs/internals/requests.md.
  *
- * The node stamps the row, stores it itself and sends it to every other replica at once; the W-th durable
- * acknowledgement is the answer. Under a linearizable policy the greatest stamp of a read quorum is learned first and
- * gone above, so that the later write wins even if this node's clock is slow (ABD). The flight lives on after its
- * answer until all replicas answered, for WAIT.
+ * The coordinator timestamps the row, stores it, and sends it to all other replicas in parallel. It replies
+ * after W durable acknowledgements, and keeps counting for WAIT. With a strict quorum and R+W>N, it first
+ * reads the greatest timestamp from a read quorum, so that the later write wins even if its clock is slow
+ * (ABD).
  *
- * Unless the policy is strict, a replica that cannot be reached is stood in for: the next live node of
- * the ring keeps the row for it as a hint, and its durable acknowledgement counts (a sloppy quorum:
- * Dynamo, DeCandia et al. 2007). At the end a coordinator that is a replica notes who missed the row.
+ * In a sloppy quorum (Dynamo, DeCandia et al. 2007), the next live node on the ring substitutes for an
+ * unreachable replica. It stores the row as a hint, and its acknowledgement counts. Finally, a coordinator
+ * that is a replica records hints for replicas that missed the row.
  *
- * While a change of the topology moves the partition, W of the old owners and W of the new must have the row. An
- * acknowledgement says "I hold the row", whatever epoch it was given under: so a flight that is
- * under way when another epoch comes into force is planned anew, keeps what was acknowledged, and counts it by the
- * new lists.
+ * During rebalancing, W replicas of both the old and the new set must store the row. An acknowledgement stays
+ * true in any epoch, so on a new epoch the write keeps its acknowledgements and recounts them under the new
+ * plan.
  *
- * Under policy `siblings` the row is made of what this node holds and the write, and a replica makes it durable
- * here before it sends it: nobody else may know of a write that its own actor could forget. A row that another replica has
- * taken already (`src/node/requests/batches/conditional-write.ts`) goes to this node and the rest at once.
+ * Under `siblings`, the row combines the write with the local row. A replica makes it durable locally before
+ * sending it, because no node may see a write that its own actor could lose. A row that another replica has
+ * already accepted (`src/node/requests/batches/conditional-write.ts`) goes to this node and the rest in
+ * parallel.
  */
 
 import { CodedError, type ErrorCode } from '../../../base/errors.ts';
@@ -53,7 +54,7 @@ import type { ReadFlightDone } from './quorum-read.ts';
 import { ReadFlight } from './quorum-read.ts';
 import { vectorPruner } from './vector-pruning.ts';
 
-/** Said before anything is stored, or of a batch of which nothing was. */
+/** Refusals that guarantee that the replica did not store the row. */
 const definite: ReadonlySet<ErrorCode> = new Set([
   'storage-full',
   'overloaded',
@@ -69,22 +70,28 @@ export interface WriteRequest {
   readonly body: RowBody;
   readonly plan: Plan;
   readonly policy: Policy;
-  /** Monotonic time. */
+  /** Monotonic milliseconds. */
   readonly deadline: number;
-  /** What a write under `siblings`, or of a collection, has seen; undefined under `last-write-wins`. */
+  /** The causal context of a write under `siblings` or of a collection; otherwise undefined. */
   readonly seen: CausalContext | undefined;
-  /** One that is made already, in place of the body: that of a collection. */
+  /** An already encoded row to write instead of `body`, such as that of a collection. */
   readonly row?: Row;
-  /** The stamp of the row that it was made from: who holds exactly that lays it over. */
+  /**
+   * The timestamp of the row from which this one was derived. A replica that holds exactly that row can skip
+   * the merge.
+   */
   readonly over?: Stamp | undefined;
-  /** The same, of one that another replica holds already (`src/node/requests/batches/conditional-write.ts`). */
+  /**
+   * Like `row`, for a row that another replica has already accepted
+   * (`src/node/requests/batches/conditional-write.ts`).
+   */
   readonly taken?: TakenRow | undefined;
 }
 
 export interface TakenRow {
   readonly row: Row;
   readonly by: NodeId;
-  /** Called if this node's own replica does not take it. */
+  /** Called if the local replica fails to store the row. */
   readonly missed?: (() => void) | undefined;
 }
 
@@ -92,28 +99,27 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
   readonly #context: NodeContext;
   readonly #rowKey: RowKey;
   readonly #body: RowBody;
-  /** What a write under `siblings` has seen; undefined under `last-write-wins`. */
+  /** See `WriteRequest.seen`. */
   readonly #seen: CausalContext | undefined;
   readonly #made: Row | undefined;
   readonly #taken: TakenRow | undefined;
   readonly #over: Stamp | undefined;
-  /** Our own copy is not durable yet, and nobody else was sent the row. */
+  /** True while the row waits to become durable locally before it is sent. */
   #isHeldBack = false;
   readonly #policy: Policy;
   #done: WriteDone | undefined;
-  /** Who was sent the row, and who acknowledged. */
   #tracker: AcknowledgementTracker;
   #localWaiting = false;
-  /** This node is an owner, and the row is durable here. */
+  /** True if this node is a replica and the row is durable locally. */
   #localHolds = false;
-  /** Who hears of our own copy; undefined for this flight itself, as it is unless the plan changed meanwhile. */
+  /** The receiver of the local storage result after a change of plan. Undefined means this object. */
   #localWaiter: StoredWaiter | undefined = undefined;
-  /** Whether stand-ins count. */
+  /** True if fallback nodes count. */
   readonly #sloppy: boolean;
   #row: Row | undefined = undefined;
-  /** Why a replica did not take the row, the first that said so. */
+  /** The first refusal from a replica. */
   #refusal: ErrorCode | undefined = undefined;
-  /** A replica was lost with the row on its way, or failed while it stored it. */
+  /** True if a replica may have stored the row without acknowledging it. */
   #uncertain = false;
 
   constructor(context: NodeContext, request: WriteRequest, done: WriteDone) {
@@ -145,7 +151,9 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     return this.#tracker.settled || this.id === 0;
   }
 
-  /** @param learned the caller has just read a quorum, so the greatest stamp is known already. */
+  /**
+   * @param hasRead true if the caller has just read a quorum, so that the greatest timestamp is already known
+   */
   start(learned: boolean): void {
     const context = this.#context;
     if (learned) this.#planAgain();
@@ -178,13 +186,13 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     new ReadFlight(context, request, heard).start();
   }
 
-  /** Time has passed since the plan was made, and nothing is sent yet: another epoch may be in force. */
+  /** Refreshes the plan before anything is sent, since the epoch may have changed. */
   #planAgain(): void {
     if (this.#tracker.plan.epoch === this.#context.topology.epoch) return;
     this.#tracker = this.#trackerOf(this.#context.plans.of(rowKeySlot(this.#rowKey)));
   }
 
-  /** Whether too few owners, or stand-ins for them, can be reached: then the write is answered. */
+  /** Fails the write and returns true if too few replicas or fallback nodes are reachable. */
   #isShort(reachable: number, others: number): boolean {
     const { needed, neededOther } = this.#tracker;
     const outcome = this.#taken === undefined ? 'fail' : 'unknown';
@@ -196,7 +204,10 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     return true;
   }
 
-  /** Replicas may have been lost since the plan was made: whether enough are there. If not, the write is answered. */
+  /**
+   * Checks liveness again, since the plan may be stale. Fails the write and returns false if no quorum is
+   * reachable.
+   */
   #isReached(): boolean {
     const context = this.#context;
     const { plan } = this.#tracker;
@@ -229,7 +240,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     this.#advance(this.#tracker.state);
   }
 
-  /** The row of this write; undefined if there can be none: it is then answered. */
+  /** Builds the row. On an error, fails the write and returns undefined. */
   #compose(): Row | undefined {
     const context = this.#context;
     if (this.#made !== undefined) return this.#made;
@@ -261,16 +272,19 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
       else writeOver(writer, this.id, this.#rowKey, row, this.#over);
       return;
     }
-    // Who is gone for good will never fetch a hint: one is kept only where W cannot be reached without.
+    // A removed node will never receive a hint, so use a fallback node only if W is unreachable without one.
     const isGone = !this.#context.topology.has(peer);
     const bit = this.#tracker.bitOf(peer);
     if (isGone && this.#tracker.canSpare(bit)) this.#tracker.lose(bit);
     else this.#missed(peer);
   }
 
-  // Stand-ins.
+  // Fallback nodes.
 
-  /** A replica does not get the row, or may not: somebody stands in for it, or it is noted. */
+  /**
+   * Handles a replica that may have missed the row: uses a fallback node, or else marks the replica for a
+   * hint.
+   */
   #missed(target: NodeId): void {
     const tracker = this.#tracker;
     if (this.#standIn(target)) return;
@@ -279,12 +293,15 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     tracker.lose(tracker.bitOf(target));
   }
 
-  /** Hands the row to the next stand-in, to be kept for `target`. False when there is none, or no need. */
+  /**
+   * Sends the row to the next fallback node, as a hint for `target`. Returns false if none is available or
+   * needed.
+   */
   #standIn(target: NodeId): boolean {
     const context = this.#context;
     const tracker = this.#tracker;
     const row = this.#row;
-    // What is decided needs no further copy now; and what is late would come too late.
+    // A write that has been answered needs no fallback copy.
     if (!this.#sloppy || this.#done === undefined || row === undefined) return false;
     for (let peer = tracker.nextStandIn(); peer !== undefined; peer = tracker.nextStandIn()) {
       const here = peer === context.self;
@@ -304,8 +321,8 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
   }
 
   /**
-   * Whoever was asked will not acknowledge: the replica it is, or the one it stands in for, missed the row.
-   * @param code why it refused; a straggler is refused for good, so that nobody keeps it for later.
+   * Handles a node that will not acknowledge. It, or the replica that it substitutes for, has missed the row.
+   * @param code why it refused; `straggler` is permanent, so no hint is kept
    */
   #lose(peer: NodeId, code?: ErrorCode): void {
     const target = this.#tracker.targetOf(peer);
@@ -315,8 +332,8 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
   }
 
   /**
-   * The flight leaves the table. A replica notes for others what they missed, and it holds; if its own copy
-   * becomes durable later still, then.
+   * Leaves the in-flight table. A replica that holds the row records hints for the replicas that missed it.
+   * If the local copy is not durable yet, this runs again when it is.
    */
   #end(): void {
     this.#context.flights.remove(this);
@@ -329,9 +346,9 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     }
   }
 
-  // Our own copy.
+  // The local copy.
 
-  /** Who is told that our own copy is durable. What was laid down under another plan is heard of no more. */
+  /** Returns the waiter for the local copy. Results of local writes under an earlier plan are ignored. */
   #waiterHere(): StoredWaiter {
     const isFirst = !this.#localWaiting && !this.#localHolds && this.#localWaiter === undefined;
     this.#localWaiting = true;
@@ -345,7 +362,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     return waiter;
   }
 
-  /** Our own copy is durable, or could not be made so. */
+  /** Called when the local copy is durable or has failed. */
   stored(error: CodedError | undefined): void {
     if (error !== undefined) this.#taken?.missed?.();
     if (this.#localWaiter === undefined) this.#storedHere(error);
@@ -358,7 +375,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     if (this.#isHeldBack) {
       this.#isHeldBack = false;
       if (error !== undefined) {
-        // Nobody else was sent it; a disk that became full in the middle may hold it.
+        // No other node was sent the row, but a disk that filled up during the write may hold it.
         context.flights.remove(this);
         const outcome = error.outcome === 'unknown' || this.#isBuiltUpon(error) ? 'unknown' : 'fail';
         this.#answer(new CodedError(error.code, outcome, error.message));
@@ -378,23 +395,23 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     }
     context.log.write('warn', 'write-not-stored', { code: error.code });
     this.#refusedFor(error.code);
-    // A disk that became full in the middle of a batch may hold it all the same.
+    // A disk that filled up during a write batch may hold the row anyway.
     if (error.outcome === 'unknown' || this.#isBuiltUpon(error)) this.#uncertain = true;
-    // Of a node that is no owner any more it counts for nobody.
+    // The failure is irrelevant if this node is no longer a replica or a fallback node.
     if (tracker.plan.selfIsTarget || tracker.isStandIn(context.self)) this.#lose(context.self, error.code);
   }
 
-  /** Whether a later change of the key may hold the value all the same. */
+  /** Returns true if a later write of the key may contain this value despite the error. */
   #isBuiltUpon(error: CodedError): boolean {
     const { selfIsTarget } = this.#tracker.plan;
     return isBuiltUpon(this.#context, this.#rowKey, error, selfIsTarget, this.#seen !== undefined);
   }
 
-  // The others' copies.
+  // Remote copies.
 
   override storedBy(peer: NodeId): void {
     if (!this.#tracker.heard(peer)) return;
-    // Should it lose its disk, it is told how far it had come.
+    // Track what the peer has acknowledged, so that it can be informed if it restarts with lost data.
     const row = this.#row!;
     this.#context.peerRecords.acknowledged(peer, rowTime(row), rowLogical(row));
     this.#advance(this.#tracker.storedBy(peer));
@@ -407,21 +424,21 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
   }
 
   override peerLost(peer: NodeId): void {
-    // Who is no member any more: this flight is about to be planned anew.
+    // For a removed member, `topologyChanged` follows and replans the write.
     if (!this.#context.topology.has(peer) || !this.#tracker.heard(peer)) return;
     this.#uncertain = true;
     this.#lose(peer);
   }
 
   /**
-   * The row goes out again to a member that acknowledged it and was started anew: it may have lost its disk, and be made
-   * whole from replicas that do not hold the row yet (`docs/internals/lost-disks.md`).
+   * Resends the row to a member that acknowledged it and then restarted. It may have lost its disk, and be
+   * rebuilt from replicas that do not hold the row yet (`docs/internals/lost-disks.md`).
    */
   override peerReborn(peer: NodeId): void {
     if (!this.#tracker.reborn(peer)) return;
-    // It took the row once, whatever it says now.
+    // It stored the row once, whatever it replies now.
     this.#uncertain = true;
-    // Mostly it is heard before our own pipe to it is back.
+    // The restart is usually detected before the outgoing connection is back.
     if (this.#context.links.isLive(peer)) this.peerBack(peer);
   }
 
@@ -437,7 +454,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     else writeHint(writer, this.id, target, this.#rowKey, this.#row!);
   }
 
-  /** Another epoch is in force: what was acknowledged counts by its lists, and who came is sent the row. */
+  /** Recounts the acknowledgements under the new epoch's replica sets, and sends the row to new replicas. */
   override topologyChanged(): void {
     const context = this.#context;
     const plan = context.plans.of(rowKeySlot(this.#rowKey));
@@ -446,7 +463,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
       this.#replan(plan);
       return;
     }
-    // An answered write waits for its last replicas, as far as they are still there.
+    // Keep waiting only for nodes that are still members.
     for (const peer of [...this.#tracker.waiting]) {
       if (context.topology.has(peer) || !this.#tracker.heard(peer)) continue;
       this.#uncertain = true;
@@ -488,7 +505,8 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
   #answerImpossible(): void {
     if (this.#done === undefined) return;
     const { isNowhere, settled, shortfall } = this.#tracker;
-    // Fails only if each replica that was sent the row said that it did not take it: hear them out.
+    // The failure is definite only if every replica that was sent the row refuses it, so wait for all
+    // replies.
     const nowhere = this.#refusal !== undefined && isNowhere && !this.#uncertain;
     if (nowhere && !settled) return;
     const outcome = nowhere ? 'fail' : 'unknown';
@@ -503,7 +521,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
 
   override expire(): void {
     if (this.#done !== undefined) this.#answer(deadlineError(this.#context, 'write', 'unknown'));
-    // What has not answered by now is not waited for.
+    // Stop waiting for the outstanding replies.
     const tracker = this.#tracker;
     for (const peer of [...tracker.waiting]) if (tracker.heard(peer)) this.#missed(tracker.targetOf(peer));
     tracker.close();
@@ -520,11 +538,11 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
 }
 
 /**
- * The next stamp of this node.
- * @param doing what it would be for: `takes no writes`
- * @param done what was not done, for the error: `written`
- * @throws CodedError `clock-offset` if our clock contradicts most peers, or was set back and the timestamp offset has not been
- *   raised yet; and what the identity says when no counters are left for the moment
+ * Issues this node's next timestamp.
+ * @param consequence for the error message, such as `takes no writes`
+ * @param action the past participle for "nothing was ...", such as `written`
+ * @throws CodedError `clock-offset` if the clock disagrees with most peers, or was set back and the timestamp
+ *   offset has not been raised yet; or the error of `Identity.next` if no counters are reserved
  */
 export function nextStamp(context: NodeContext, doing: string, done: string): StampParts {
   const wall = context.wall();
@@ -538,7 +556,7 @@ export function nextStamp(context: NodeContext, doing: string, done: string): St
   return context.identity.next(now, context.replica);
 }
 
-/** How many owners of a list a row can be sent to at this moment, with `standIns` for the others. */
+/** Returns the number of live replicas in `list`, plus fallback nodes for the rest. */
 export function reachableIn(
   context: NodeContext,
   list: readonly NodeId[],
@@ -553,9 +571,9 @@ export function reachableIn(
 }
 
 /**
- * Whether a later change of the key, which a batch that failed did not carry, may hold the value: siblings are made
- * of what is in the write batch, durable or not.
- * @param ofSiblings the row is made of what was held before
+ * Returns true if a later write of the key, outside the failed write batch, may contain the value. Rows with
+ * siblings are built on the write batch's contents before those are durable.
+ * @param ofSiblings true if the row was derived from the previous one
  */
 export function isBuiltUpon(
   context: NodeContext,

@@ -1,6 +1,7 @@
 /**
- * Keeps version vectors short. Each disk and each stand-in that ever wrote a row leaves an entry in it. A replica holds all that was
- * written before its horizon and not overwritten, so a row that it writes can say that in one entry (docs/internals/siblings.md).
+ * Prunes version vectors. Every disk and fallback node that has written a row leaves an entry in its vector.
+ * A replica holds every surviving write from before its horizon, so a row that it writes can replace those
+ * entries with one (docs/internals/siblings.md).
  */
 
 import { CodedError } from '../../../base/errors.ts';
@@ -10,7 +11,7 @@ import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import { type RowVersions, versionsOfRow } from '../../../rows/siblings.ts';
 import type { NodeContext } from '../../shared/context.ts';
 
-/** Shorter vectors are left as they are: those of a cluster whose members stay. */
+/** Vectors up to this length are not pruned, which covers clusters with stable membership. */
 const vectorEntriesKept = 8;
 
 export function vectorPruner(context: NodeContext): Prune {
@@ -21,7 +22,7 @@ export function vectorPruner(context: NodeContext): Prune {
   };
 }
 
-/** The time before which a new row lacks nothing; 0 where this node cannot say so. */
+/** Returns the time before which the new row lacks no write, or 0 if this node cannot guarantee that. */
 function horizonFor(context: NodeContext, rowKey: RowKey, { vector }: RowVersions): number {
   const { replica, identity, readiness, plans } = context;
   const slot = rowKeySlot(rowKey);
@@ -31,7 +32,7 @@ function horizonFor(context: NodeContext, rowKey: RowKey, { vector }: RowVersion
   const horizon = replica.horizons.horizonOf(partition);
   if (!vector.some(({ time }) => time > horizon)) return 0;
   try {
-    // The row may have been made of what was read before the last comparison.
+    // The row may be based on a read from before the last anti-entropy session.
     return versionsOfRow(replica.held(rowKey)).vector.every((entry) => covers(vector, entry)) ? horizon : 0;
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
