@@ -149,5 +149,9 @@ export function decodeAcceptor(note: Uint8Array): AcceptorState {
 }
 
 function corrupt(): CodedError {
-  return new CodedError('corrupt', 'none', 'what this node voted for is damaged: it votes no more there');
+  return new CodedError(
+    'corrupt',
+    'none',
+    'this node has a corrupt Paxos state, and no longer votes in that instance',
+  );
 }

@@ -50,7 +50,10 @@ export class Proposer {
 
   constructor(options: ProposerOptions) {
     const { acceptors } = options;
-    assert(acceptors.length > 0 && new Set(acceptors).size === acceptors.length, 'acceptors, each once');
+    assert(
+      acceptors.length > 0 && new Set(acceptors).size === acceptors.length,
+      'acceptors are non-empty and distinct',
+    );
     this.acceptors = acceptors;
     this.majority = Math.floor(acceptors.length / 2) + 1;
     this.#node = options.node;
@@ -89,7 +92,7 @@ export class Proposer {
    * @param draw 32 random bits, fresh for each attempt
    */
   attempt(draw: number): Ballot {
-    assert(this.#phase !== 'chosen', 'what is chosen is chosen');
+    assert(this.#phase !== 'chosen', 'no attempt after a value is chosen');
     this.#roundMax = Math.min(this.#roundMax + 1, ROUND_MAX);
     this.#ballot = { round: this.#roundMax, node: this.#node, draw };
     this.#phase = 'prepare';

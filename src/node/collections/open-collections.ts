@@ -326,7 +326,7 @@ export class OpenCollections implements Collections {
   #list(link: Link, id: number, isStrict: boolean, prefix: ByteString): void {
     const { links, readiness, plans } = this.#context();
     const element = isRowKey(prefix) ? rowKeyElement(prefix) : '';
-    if (element === '') throw new CodedError('protocol', 'none', 'a LIST of no series');
+    if (element === '') throw new CodedError('protocol', 'none', 'a LIST with an invalid series');
     const slot = rowKeySlot(prefix);
     const { generation } = link;
     const answer = (write: (writer: NonNullable<ReturnType<typeof links.writer>>) => void): void => {

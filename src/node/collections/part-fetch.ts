@@ -214,7 +214,7 @@ export class PartsFlight extends Flight {
   }
 
   override expire(): void {
-    this.#finish(deadlineError(this.#context, 'look at a large collection', 'fail'));
+    this.#finish(deadlineError(this.#context, 'load of a large collection', 'fail'));
   }
 
   #finish(error: CodedError | undefined): void {

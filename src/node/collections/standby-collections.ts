@@ -7,7 +7,7 @@
  *
  * A restarted node becomes coordinator again with an empty cache. The interim coordinator announces its
  * collections to it, and until they are loaded, the restarted node redirects the slot's updates back
- * (`elsewhere`).
+ * (`redirectFor`).
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -82,7 +82,8 @@ export class StandbyCollections {
   /** Handles KEPT: a peer announces a collection that it has cached. */
   message(link: Link, reader: ByteReader): void {
     const rowKey = reader.text();
-    if (!isRowKey(rowKey) || !isHeadKey(rowKey)) throw new CodedError('protocol', 'none', 'a KEPT of no key');
+    if (!isRowKey(rowKey) || !isHeadKey(rowKey))
+      throw new CodedError('protocol', 'none', 'a KEPT with an invalid key');
     const kept = this.#kept.get(rowKey) ?? this.#begin(rowKey);
     if (kept === undefined) return;
     const { waiting } = kept;

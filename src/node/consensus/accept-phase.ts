@@ -135,6 +135,7 @@ export class RecordFlight extends Flight implements WriteProgress {
     else this.#check();
   }
 
+  /** Accepts the record on the leader, which is an acceptor too. */
   #takeHere(): void {
     const { self, replica } = this.#context;
     const { slot } = this.#lead;
@@ -169,6 +170,7 @@ export class RecordFlight extends Flight implements WriteProgress {
     return live.isQuorum(this.#w, true);
   }
 
+  /** Sends RECORD (phase 2a) to a follower, or DECIDED once the record is committed. */
   #send(peer: NodeId): void {
     const { links } = this.#context;
     const link = links.get(peer);
@@ -190,6 +192,7 @@ export class RecordFlight extends Flight implements WriteProgress {
     }
   }
 
+  /** Handles STORED: an acceptance (phase 2b) before the commit, and an apply acknowledgement after it. */
   override storedBy(peer: NodeId): void {
     if (this.#isOver || !this.#waiting.delete(peer)) return;
     const { peerRecords, self } = this.#context;

@@ -103,6 +103,7 @@ export interface WonBallot {
 /** @param fate the outcome of the record in doubt, passed instead of a leadership if an acceptor knew it */
 export type LeadDone = (error: CodedError | undefined, lead: Lead | undefined, fate?: Fate) => void;
 
+/** The leader's state for one slot under one ballot. */
 export class Lead {
   readonly slot: number;
   readonly won: WonBallot;
@@ -204,6 +205,7 @@ export class Lead {
     this.#known.learn(rowKey, this, held);
   }
 
+  /** Records that a write quorum has accepted the record (step 6). Its rows stay pending until applied. */
   wasDecided({ number, rows }: RedoRecord): void {
     for (const [rowKey, row] of rows) this.#known.learn(rowKey, this, { row, stamp: rowStamp(row) });
     this.decided = number;

@@ -60,7 +60,7 @@ export function readGuards(reader: ByteReader): readonly Guard[] {
   const guards: Guard[] = [];
   for (let left = reader.u8(); left > 0; left--) {
     const rowKey = reader.text();
-    if (!isRowKey(rowKey)) throw new CodedError('protocol', 'none', 'a guard of no row key');
+    if (!isRowKey(rowKey)) throw new CodedError('protocol', 'none', 'a precondition with an invalid row key');
     guards.push({ rowKey, stamp: reader.raw(STAMP_BYTES) });
   }
   return guards;

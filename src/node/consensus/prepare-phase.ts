@@ -117,6 +117,7 @@ export class BallotFlight extends Flight {
     this.#waiters.push(waiter);
   }
 
+  /** Starts an attempt: picks a higher ballot, and sends PREPARE (phase 1a) to all live acceptors. */
   #ask(): void {
     const { self, links, plans, flights } = this.#context;
     // Ignore late replies to the previous ballot.

@@ -326,6 +326,7 @@ export class StrictSlots implements FamilyHandler {
     if (won !== undefined && isBelow(won.ballot, ballot)) won.isContested = true;
   }
 
+  /** Handles PREPARE (phase 1a, step 2). Replies PROMISE (1b) once the promise is durable (invariant 1). */
   #prepare(link: Link, id: number, slot: number, ballot: Ballot, record: RecordId | undefined): void {
     const promised = this.#records.highestPromised(slot);
     const fate = record && this.#records.fateOf(slot, record);
@@ -378,7 +379,7 @@ export class StrictSlots implements FamilyHandler {
     if (!learnFlushes(context, record.flushes)) refusal ??= 'clock-offset';
     for (const [rowKey, row] of record.rows) {
       if (!isRowKey(rowKey) || rowKeySlot(rowKey) !== slot || row.length < ROW_HEADER_BYTES)
-        throw new CodedError('protocol', 'none', 'a RECORD without whole rows of its slot');
+        throw new CodedError('protocol', 'none', 'a RECORD with a truncated row or a row of another slot');
       if (isTooFarAhead(context, rowStamp(row))) refusal ??= 'clock-offset';
       else if (!isRowIntact(rowKey, row)) refusal ??= 'corrupt';
       else observeRow(context, row);
@@ -404,6 +405,7 @@ export class StrictSlots implements FamilyHandler {
     else this.#heard(slot);
   }
 
+  /** Handles CONFIRM: acknowledges unless this acceptor has a higher promise or a later flush mark. */
   #confirm(link: Link, id: number, slot: number, reader: ByteReader): void {
     const ballot = readBallot(reader);
     const flushes = readFlushMarks(reader);

@@ -87,7 +87,7 @@ export class FetchFlight extends Flight {
   }
 
   #fail(code: ErrorCode): void {
-    this.#finish(new CodedError(code, 'none', 'the redo records of a partition could not be fetched'));
+    this.#finish(new CodedError(code, 'none', 'the consensus records of a partition could not be fetched'));
   }
 
   #finish(error: CodedError | undefined): void {

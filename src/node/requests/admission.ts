@@ -85,7 +85,7 @@ export class Admission {
       return new CodedError(
         'overloaded',
         outcome,
-        `${context.limits.requestsMax} requests are under way at this node; nothing was done`,
+        `${context.limits.requestsMax} requests are in progress at this node; nothing was done`,
       );
     }
     if (key.length > KEY_BYTES_MAX) {
@@ -144,7 +144,8 @@ export class Admission {
  * epoch.
  */
 export function notAReplica(outcome: 'fail' | 'none'): CodedError {
-  const message = 'this node is no replica of the key by the topology it knows; nothing was done; try again';
+  const message =
+    'this node is not a replica of the key in its current topology; nothing was done; try again';
   return new CodedError('unavailable', outcome, message);
 }
 

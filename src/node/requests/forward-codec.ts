@@ -97,7 +97,7 @@ export function readUpdateCall(reader: ByteReader, scripts: ScriptBook): UpdateC
     const sha = reader.text();
     const source = args[at];
     if (source === undefined)
-      throw new CodedError('protocol', 'none', 'a script in the place of no argument');
+      throw new CodedError('protocol', 'none', 'a script hash for a missing argument');
     if (source.length > 0) scripts.note({ sha, source });
     else {
       const known = scripts.get(sha);

@@ -95,7 +95,7 @@ export class ForwardFlight extends Flight {
     if (reached < needed) this.#finish(error);
     else {
       // Other replicas are reachable, but they would only forward the request again.
-      const message = `${targets.join(' and ')} would have to carry out this ${what} and cannot be reached; try again`;
+      const message = `${targets.join(' and ')} would have to execute this ${what} and cannot be reached; try again`;
       this.#finish(new CodedError(error.code, outcome, message));
     }
   }
@@ -116,7 +116,7 @@ export class ForwardFlight extends Flight {
   /** Resends to the same target, with the scripts' sources. */
   #sendWhole(): void {
     if (this.#isWhole)
-      throw new CodedError('protocol', 'none', 'a script that was sent is said to be unknown');
+      throw new CodedError('protocol', 'none', 'a script that was sent in full was reported as unknown');
     this.#isWhole = true;
     this.#next--;
     if (!this.#send()) this.#failUnsent();
@@ -187,5 +187,5 @@ export function orByOther(
 function wholeRow(body: ByteReader): Uint8Array {
   const row = body.blob();
   if (row.length >= ROW_HEADER_BYTES) return row;
-  throw new CodedError('protocol', 'none', 'a forwarded read was answered without a whole row');
+  throw new CodedError('protocol', 'none', 'a forwarded read was answered with a malformed row');
 }

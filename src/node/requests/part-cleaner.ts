@@ -134,7 +134,7 @@ export class PartCleaner {
     const plan = context.plans.of(rowKeySlot(job.head));
     if (plan.remotesDead.length > 0) {
       // Fail here, because a failed quorum read would count as a failed request.
-      done(new CodedError('unavailable', 'none', 'a replica of the head is away'), undefined);
+      done(new CodedError('unavailable', 'none', 'a replica of the head row is unavailable'), undefined);
       return;
     }
     const ofAll: Policy = { r: plan.replicas.length, w: 1, strict: true };

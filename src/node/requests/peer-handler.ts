@@ -162,7 +162,7 @@ function policyOfHead({ r, w, strict, siblings, siblingsError, ttlMs }: ForwardH
  *   one
  */
 function checkFlush(stamp: Stamp): void {
-  if (isMade(stamp)) throw new CodedError('protocol', 'none', 'a flush with the made stamp of siblings');
+  if (isMade(stamp)) throw new CodedError('protocol', 'none', 'a flush mark with a synthetic timestamp');
 }
 
 export class PeerHandler implements MessageHandler<Link> {
@@ -208,7 +208,7 @@ export class PeerHandler implements MessageHandler<Link> {
     asLeader: boolean,
     isHeadEnough: boolean,
   ): void {
-    if (!isRowKey(rowKey)) throw new CodedError('protocol', 'none', 'a READ of no row key');
+    if (!isRowKey(rowKey)) throw new CodedError('protocol', 'none', 'a READ with an invalid row key');
     const { readiness, plans, records, replica } = this.#context;
     const slot = rowKeySlot(rowKey);
     const plan = plans.of(slot);
@@ -255,7 +255,7 @@ export class PeerHandler implements MessageHandler<Link> {
   #store(horizon: number, link: Link, id: number, rowKey: ByteString, row: Row, base?: Stamp): void {
     const context = this.#context;
     if (!isRowKey(rowKey) || row.length < ROW_HEADER_BYTES) {
-      throw new CodedError('protocol', 'none', 'a WRITE without a whole row');
+      throw new CodedError('protocol', 'none', 'a WRITE with a malformed row');
     }
     const stamp = rowStamp(row);
     if (isTooFarAhead(context, stamp)) {
@@ -293,7 +293,7 @@ export class PeerHandler implements MessageHandler<Link> {
     }
     checkFlush(stamp);
     if (database !== undefined && database >= DATABASE_COUNT) {
-      throw new CodedError('protocol', 'none', `a flush of database ${database}, which there is not`);
+      throw new CodedError('protocol', 'none', `a flush of database ${database}, which does not exist`);
     }
     if (isTooFarAhead(this.#context, stamp)) this.#refuse(link, id, 'clock-offset');
     else {
@@ -325,7 +325,7 @@ export class PeerHandler implements MessageHandler<Link> {
 
   readRow(link: Link, id: number, row: Uint8Array, horizon: number): void {
     if (row.length < ROW_HEADER_BYTES)
-      throw new CodedError('protocol', 'none', 'a READ_ROW without a whole row');
+      throw new CodedError('protocol', 'none', 'a READ_ROW with a malformed row');
     this.#context.flights.get(id)?.readRow(link, row, horizon);
   }
 
@@ -452,7 +452,7 @@ export class PeerHandler implements MessageHandler<Link> {
       (bound, i) => bound <= SLOT_COUNT + DATABASE_COUNT && bound >= (ranges[i - 1] ?? 0),
     );
     if (!inOrder || ranges.length % 2 !== 0)
-      throw new CodedError('protocol', 'none', 'a COUNT of no ranges of slots');
+      throw new CodedError('protocol', 'none', 'a COUNT with invalid slot ranges');
     if (!mayListAll(this.#context.readiness, ranges)) {
       this.#refuse(link, id, 'unavailable');
       return;

@@ -148,7 +148,7 @@ export class Updates {
         return own;
       }
       const [one, two] = [policy, own].map((each) => policyText(each, this.#context.n));
-      const message = `a transaction is linearizable as a whole or not at all, and of its keys one is under ${one}, another under ${two}: set one policy for both (DURE.POLICY SET); nothing was written`;
+      const message = `a transaction cannot mix linearizable and other keys: one is under ${one}, another under ${two}: set one policy for both (DURE.POLICY SET); nothing was written`;
       throw new CodedError('invalid', 'fail', message);
     };
   }

@@ -183,6 +183,6 @@ interface LedWrite {
 
 /** Returns the error for a write under `siblings` at a replica that is not ready. Another replica may be. */
 function notGrounded(): CodedError {
-  const message = 'this replica is just starting, or being made whole; nothing was written; use another node';
+  const message = 'this replica is starting or rebuilding; nothing was written; use another node';
   return new CodedError('unavailable', 'fail', message);
 }

@@ -163,7 +163,7 @@ export function quorumError(
     const [are, they] = notReady === 1 ? ['is', 'it is'] : ['are', 'they are'];
     message +=
       `answer and the ${what} needs ${needed}; ${notReady} more ${are} reached and may not answer: ` +
-      `${they} just starting, or being made whole after a loss of data`;
+      `${they} starting, or rebuilding after data loss`;
   }
   return new CodedError('quorum-unreachable', outcome, message);
 }

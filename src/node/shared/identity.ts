@@ -246,8 +246,8 @@ export class Identity {
         'unavailable',
         'fail',
         this.isSettled
-          ? 'storage grants no further write stamps; nothing was written'
-          : 'this node still asks its peers whether its disk is the one it had; nothing was written',
+          ? 'storage cannot reserve more write timestamps; nothing was written'
+          : 'this node is still checking with its peers whether it has lost data; nothing was written',
       );
     }
     const counter = this.#counter++;

@@ -202,7 +202,7 @@ describe('a transaction on keys of which some are linearizable', () => {
       cluster.pump();
       assert.match(
         call.error?.message ?? '',
-        /linearizable as a whole or not at all.*PC\/EC.*PA\/EC|PA\/EC.*PC\/EC/,
+        /cannot mix linearizable and other keys.*PC\/EC.*PA\/EC|PA\/EC.*PC\/EC/,
       );
       for (const key of keys) assert.equal(cluster.mustRead('n1', key), undefined);
       const whole = cluster.update('n1', keys[0]!, 'two', keys, { policy: { r: 1, w: 3, strict: true } });

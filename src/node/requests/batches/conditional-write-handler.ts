@@ -50,7 +50,7 @@ export class GuardHandler implements FamilyHandler {
     const keys = readGuarded(reader);
     for (const { rowKey, row } of keys) {
       if (!isRowKey(rowKey) || (row !== undefined && row.length < ROW_HEADER_BYTES))
-        throw new CodedError('protocol', 'none', 'a GUARDED without a whole row');
+        throw new CodedError('protocol', 'none', 'a GUARDED with a malformed row');
     }
     const context = this.#context;
     const answer = this.#judge(keys);

@@ -99,8 +99,7 @@ export class LedPath implements RoundPath {
   #clockError({ pending }: Lead): CodedError | undefined {
     for (const row of pending.values()) {
       if (!isTooFarAhead(this.#context, rowStamp(row))) continue;
-      const message =
-        'a write of this slot that waits to be finished is stamped by a clock too far ahead; nothing was written';
+      const message = 'a pending write of this slot has a timestamp too far ahead; nothing was written';
       return new CodedError('clock-offset', 'fail', message);
     }
     return undefined;
@@ -231,6 +230,7 @@ export class LedPath implements RoundPath {
     });
   }
 
+  /** Ends a read-only batch with CONFIRM, or with an empty record if one is needed (invariants 5 and 6). */
   #confirm(finishes: boolean, done: (failure: CodedError | 'again' | undefined) => void): void {
     const lead = this.#lead!;
     if (!lead.isOpen && !finishes) {
@@ -247,6 +247,7 @@ export class LedPath implements RoundPath {
     });
   }
 
+  /** Validates the read set (step 4), and commits the batch's writes as one record (steps 5 and 6). */
   write(states: readonly KeyState[], done: WrittenDone): void {
     if (this.#mayGuard) {
       this.#write(states, done);
@@ -373,7 +374,7 @@ export class LedPath implements RoundPath {
       return new CodedError(
         code,
         'fail',
-        `too few replicas of this key take the write (${code}); nothing was written`,
+        `too few replicas of this key accepted the write (${code}); nothing was written`,
       );
     }
     const plan = this.#context.plans.of(this.#slot);
@@ -431,7 +432,7 @@ export class LedPath implements RoundPath {
   }
 
   #unknown(error: CodedError | undefined): CodedError {
-    const message = error?.message ?? 'another node took the lead of the slot while it was written';
+    const message = error?.message ?? 'the leader of the slot changed during the write';
     return new CodedError(error?.code ?? 'quorum-unreachable', 'unknown', message);
   }
 }

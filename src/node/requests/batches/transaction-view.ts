@@ -338,7 +338,7 @@ export class ProgramView implements KeysView {
     if (tooLarge !== undefined) throw tooLarge;
     if (state.stamp !== undefined && isTooFarAhead(context, state.stamp)) {
       // The new row would have a lower timestamp than the stored one, and would never be visible.
-      const message = 'the newest row of this key is stamped by a clock too far ahead; nothing was written';
+      const message = 'the newest row of this key has a timestamp too far ahead; nothing was written';
       throw new CodedError('clock-offset', 'fail', message);
     }
     this.bytesWritten += key.length + given.value.length;

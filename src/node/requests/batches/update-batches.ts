@@ -233,6 +233,7 @@ interface Ran {
   readonly view: ProgramView;
 }
 
+/** One batch: reads the keys, runs the transactions in order, commits through a `CommitPath`, and replies. */
 class Round {
   readonly #context: NodeContext;
   readonly #path: RoundPath;

@@ -267,7 +267,7 @@ export class FlushFlight extends Flight implements StoredWaiter {
     if (this.#isEnough && this.#waiting.length === 0) this.#answer(undefined);
     else if (holders + awaited < this.#needed) {
       const message =
-        'too many nodes were lost or late while the flush was under way; it may take effect, also in part; flush again';
+        'too many nodes were lost or late during the flush; it may take effect, possibly in part; flush again';
       this.#answer(new Coded('quorum-unreachable', 'unknown', message));
     }
     if (awaited === 0) this.#context.flights.remove(this);

@@ -192,7 +192,7 @@ export class ScanFlight extends Flight {
   #mergePages(): void {
     let reach = Number.POSITIVE_INFINITY;
     for (const page of this.#pages) reach = Math.min(reach, page.cursorNext);
-    assert(reach > this.#cursor, 'a scan goes on');
+    assert(reach > this.#cursor, 'a scan makes progress');
     const newest: Map<ByteString, ScanRow> = new Map();
     for (const page of this.#pages) {
       for (const row of page.rows) {

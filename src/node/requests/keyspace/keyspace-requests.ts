@@ -89,6 +89,6 @@ export class WideRequests {
     if (!open) return new CodedError('unavailable', 'none', `${refusalWords}; nothing was done`);
     if (!this.#admission.isFull) return this.#context.replica.failure;
     this.#context.tally.failuresOverload++;
-    return new CodedError('overloaded', 'none', 'too many requests are under way at this node; try again');
+    return new CodedError('overloaded', 'none', 'too many requests are in progress at this node; try again');
   }
 }

@@ -168,7 +168,7 @@ export class LocalScans {
   /** Admits a scan, or returns an error if too many are in progress. */
   #beginWalk(): CodedError | undefined {
     if (this.#walks >= walksMax) {
-      return new CodedError('overloaded', 'none', `${walksMax} scans are under way at this node already`);
+      return new CodedError('overloaded', 'none', `${walksMax} scans are already in progress at this node`);
     }
     this.#walks++;
     return undefined;

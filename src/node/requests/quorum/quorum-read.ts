@@ -323,7 +323,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
   override readStamp(link: Link, stamp: Stamp): void {
     // A greater timestamp without a row would be mistaken for a flush mark.
     if (!this.#stampOnly && compareStamps(stamp, this.#stampSent) > 0) {
-      throw new CodedError('protocol', 'none', 'a READ_STAMP above the stamp that was asked about');
+      throw new CodedError('protocol', 'none', 'a READ_STAMP above the requested timestamp');
     }
     this.#heard(link, stamp, undefined);
   }
@@ -417,8 +417,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
   #writeBack(): void {
     const context = this.#context;
     if (isTooFarAhead(context, this.#core.stamp)) {
-      const message =
-        'the newest row of this key is stamped by a clock too far ahead, and nobody may take it';
+      const message = 'the newest row of this key has a timestamp too far ahead, so no replica accepts it';
       this.#fail(new CodedError('clock-offset', 'none', message));
       return;
     }
@@ -565,7 +564,7 @@ export function handWinner(
   { row, stamp }: ReadCore,
   horizon: number,
 ): boolean {
-  assert(row !== undefined || !isMade(stamp), 'what is handed on without a row is a flush');
+  assert(row !== undefined || !isMade(stamp), 'a read repair without a row is a flush mark');
   const writer = context.links.writerTo(peer);
   if (writer === undefined) return false;
   if (row === undefined) writeFlushedUpTo(writer, id, stamp, databaseOf(rowKey, 2));
@@ -582,7 +581,7 @@ export function handWinnerHere(
   horizon: number,
   waiter: StoredWaiter | undefined,
 ): boolean {
-  assert(row !== undefined || !isMade(stamp), 'what is handed on without a row is a flush');
+  assert(row !== undefined || !isMade(stamp), 'a read repair without a row is a flush mark');
   if (isTooFarAhead(context, stamp)) return false;
   // Observe again: a timestamp that was too far ahead on arrival may be acceptable now, and every stored row
   // must advance the HLC.

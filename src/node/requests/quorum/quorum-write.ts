@@ -168,7 +168,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
       if (error !== undefined) {
         this.#answer(new CodedError(error.code, 'fail', error.message));
       } else if (isTooFarAhead(context, stamp)) {
-        const message = 'the newest row of this key is stamped by a clock too far ahead; nothing was written';
+        const message = 'the newest row of this key has a timestamp too far ahead; nothing was written';
         this.#answer(new CodedError('clock-offset', 'fail', message));
       } else {
         context.identity.observe(stamp);
