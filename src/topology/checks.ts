@@ -71,7 +71,7 @@ export function checkTopology(content: TopologyContent): void {
   if (!Number.isInteger(epoch) || epoch < 1 || epoch > EPOCH_MAX) throw invalid('epoch out of range');
   if (hasTwoTables(phase) !== (other !== undefined))
     throw invalid('copy and switch, and only these, have two tables');
-  if (phase !== 'steady' && change === undefined) throw invalid('no change that is under way');
+  if (phase !== 'steady' && change === undefined) throw invalid('no change is in progress');
   const tables = other === undefined ? [read] : [read, other];
   for (const table of tables) {
     if (table.epoch > epoch) throw invalid('a table has a future epoch');
@@ -106,7 +106,7 @@ function checkEverybody(content: TopologyContent, tables: readonly Table[]): voi
   if ((phase === 'steady' || phase === 'switch') && lost.length > 0)
     throw invalid('lost members are listed outside enrol and copy');
   if (phase === 'enrol' && change?.kind === 'replace' && lost.length !== 1)
-    throw invalid('one who comes for another, and nobody who is gone');
+    throw invalid('a replacement needs exactly one lost member');
   for (const { id } of lost) {
     const isGone = !ids.has(id) && change!.gone.includes(id) && read.has(id);
     if (!isGone) throw invalid(`${id} is not gone`);

@@ -124,7 +124,7 @@ export function signNode(
   }
   const until = Math.min(Date.now() + days * dayMs, expiryOf(earliest));
   if (!own.checkPrivateKey(signer))
-    throw new Error('the key of the authority does not go with its certificate');
+    throw new Error('the private key of the CA does not match its certificate');
   const { subject: issuer, extensions: itsOwn = [] } = AsnConvert.parse(own.raw, Certificate).tbsCertificate;
   const itsId = itsOwn.find(({ extnID }) => extnID === id_ce_subjectKeyIdentifier);
   const names = new SubjectAlternativeName([new GeneralName({ dNSName: nodeId })]);

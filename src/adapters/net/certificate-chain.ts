@@ -55,7 +55,7 @@ export function privateKeyIn(pem: Buffer | string, file: string): KeyObject {
   try {
     return createPrivateKey(pem);
   } catch {
-    throw new Error(`the key in ${file} does not go with any certificate: it is not a private key in PEM`);
+    throw new Error(`the key in ${file} is not a private key in PEM`);
   }
 }
 

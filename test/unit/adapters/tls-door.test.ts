@@ -124,7 +124,7 @@ describe('a port for TLS and plain text', () => {
     const first = await shown();
     writeSigned(files, { cert: signed.cert, key: 'no key' });
     await until(() => certificates.problem !== '', 'the key is refused');
-    assert.match(certificates.problem, /node\.key does not go with/);
+    assert.match(certificates.problem, /node\.key is not a private key/);
     assert.equal(await shown(), first);
     writeSigned(files, await authority.sign(-1));
     await until(() => certificates.problem.includes('expired'), 'the certificate is refused');

@@ -155,7 +155,7 @@ describe('how a node speaks with others', () => {
     rmSync(files.certificateFile);
     await assert.rejects(
       speaks({ dataDir, peers }),
-      /the key of the authority does not go with its certificate/,
+      /the private key of the CA does not match its certificate/,
     );
   });
 

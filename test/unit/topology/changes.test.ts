@@ -93,8 +93,8 @@ describe('a join', () => {
       [{ change: { ...change, nodes: ['n3'] } }, /n4 is a member and owns nothing/],
       [{ other: read }, /two tables/],
       [{ phase: 'steady' }, /n4 is a member and owns nothing/],
-      [{ change: undefined }, /no change that is under way/],
-      [{ change: { ...change, kind: 'replace' } }, /comes for another/],
+      [{ change: undefined }, /no change is in progress/],
+      [{ change: { ...change, kind: 'replace' } }, /exactly one lost member/],
     ];
     for (const [part, words] of wrong) assert.throws(() => checkTopology({ ...content, ...part }), words);
   });
