@@ -140,7 +140,7 @@ function takeWord(wish: Mutable<PolicyWish>, word: string, capitals: string): vo
 }
 
 function once(wish: PolicyWish, key: keyof PolicyWish, word: string): void {
-  if (wish[key] !== undefined) throw invalid(`${quoted(word)} says again what was said before it`);
+  if (wish[key] !== undefined) throw invalid(`${quoted(word)} repeats an earlier option`);
 }
 
 const fieldNames = ['policy', 'r', 'w', 'quorum', 'conflicts', 'siblingsRead', 'ttl'] as const;

@@ -79,8 +79,8 @@ describe('policies as text', () => {
     refused(() => policyFromText('R=2 STRICT', 3), /both R= and W=/);
     refused(() => policyFromText('R=2 W=2 PA/EC', 3), /PA\/EC before the words that change it/);
     refused(() => policyFromText('PA/EC PA/EC', 3), /only one preset/);
-    refused(() => policyFromText('PA/EC STRICT SLOPPY', 3), /"SLOPPY" says again/);
-    refused(() => policyFromText('R=1 R=1 W=1', 3), /"R=1" says again/);
+    refused(() => policyFromText('PA/EC STRICT SLOPPY', 3), /"SLOPPY" repeats an earlier option/);
+    refused(() => policyFromText('R=1 R=1 W=1', 3), /"R=1" repeats an earlier option/);
     refused(() => policyFromText('PA/EC SIBLINGS=YES', 3), /found "SIBLINGS=YES"/);
     refused(() => policyFromText('PA/EC SIBLINGS-READ=OLDEST', 3), /SIBLINGS-READ=NEWEST or/);
     refused(() => policyFromText('PA/EC TTL=30', 3), /with its unit/);
