@@ -80,8 +80,8 @@ export const REPAIR_BUGS: readonly PlantedBug[] = [
     patches: [
       {
         file: 'src/replica/horizons.ts',
-        sound: "if (time > this.#fences[slot >> this.#shift]!) return 'take';",
-        broken: "return 'take';",
+        sound: "if (time > this.#fences[slot >> this.#shift]!) return 'accept';",
+        broken: "return 'accept';",
       },
     ],
   },

@@ -81,8 +81,8 @@ export const STRICT_BUGS: readonly PlantedBug[] = [
     patches: [
       {
         file: 'src/replica/redo-records.ts',
-        sound: "id.number <= last.number ? 'decided' : 'void'",
-        broken: "id.number <= last.number ? 'decided' : 'decided'",
+        sound: "id.number <= last.number ? 'committed' : 'void'",
+        broken: "id.number <= last.number ? 'committed' : 'committed'",
       },
     ],
   },

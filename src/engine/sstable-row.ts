@@ -19,8 +19,8 @@ import { VALUE_HEAD_BYTES } from '../ports/storage.ts';
 export const ROW_FLAG = {
   /** A deletion marker, which shadows older rows. */
   deleted: 1,
-  apart: 2,
-  packed: 4,
+  separated: 2,
+  inBlock: 4,
   /** The row is included in the row counts. */
   counted: 8,
 } as const;
@@ -58,7 +58,7 @@ export class TableRow {
   }
 
   get isApart(): boolean {
-    return (this.flags & ROW_FLAG.apart) !== 0;
+    return (this.flags & ROW_FLAG.separated) !== 0;
   }
 
   /** 1 if the row is included in the row counts, otherwise 0. */
@@ -98,15 +98,15 @@ export class TableRow {
       file: readU32(block, start + 9),
       at: readU32(block, start + 13),
       check: readU32(block, start + 17),
-      frameBytes: (flags & ROW_FLAG.packed) === 0 ? 0 : readU32(block, start + 21),
+      frameBytes: (flags & ROW_FLAG.inBlock) === 0 ? 0 : readU32(block, start + 21),
     };
   }
 }
 
 function keyAt(block: Uint8Array, start: number): number {
   const flags = block[start]!;
-  if ((flags & ROW_FLAG.apart) === 0) return start + headBytes;
-  return start + headBytes + apartBytes + ((flags & ROW_FLAG.packed) === 0 ? 0 : 4);
+  if ((flags & ROW_FLAG.separated) === 0) return start + headBytes;
+  return start + headBytes + apartBytes + ((flags & ROW_FLAG.inBlock) === 0 ? 0 : 4);
 }
 
 /** Encodes a row. @param pointer the location of its value, if separated */
@@ -120,7 +120,7 @@ export function writeRow(
   const flags = counted === 0 ? 0 : ROW_FLAG.counted;
   if (value === undefined) out.u8(ROW_FLAG.deleted);
   else if (place === undefined) out.u8(flags);
-  else out.u8(flags | ROW_FLAG.apart | (place.frameBytes === 0 ? 0 : ROW_FLAG.packed));
+  else out.u8(flags | ROW_FLAG.separated | (place.frameBytes === 0 ? 0 : ROW_FLAG.inBlock));
   out.u32(key.length);
   out.u32(value?.length ?? 0);
   if (place !== undefined) {

@@ -25,9 +25,9 @@ import type { MergeSource } from './replica-options.ts';
 import { storedNote } from './stored-bytes.ts';
 
 /**
- * `take`: store the row; `dead`: it is past the horizon, so discard it; `straggler`: reject it as too late.
+ * `accept`: store the row; `dead`: it is past the horizon, so discard it; `straggler`: reject it as too late.
  */
-export type HorizonVerdict = 'take' | 'dead' | 'straggler';
+export type HorizonVerdict = 'accept' | 'dead' | 'straggler';
 
 const noteBytes = 12;
 
@@ -233,11 +233,11 @@ export class Horizons {
   /** Decides whether to accept a row that would change local state, and counts changes behind the fence. */
   judge(slot: number, row: Row, source: MergeSource): HorizonVerdict {
     const time = rowTime(row);
-    if (time > this.#fences[slot >> this.#shift]!) return 'take';
+    if (time > this.#fences[slot >> this.#shift]!) return 'accept';
     if (source === 'request') return 'straggler';
     if (this.isPast(slot, row)) return 'dead';
     if (source === 'read-repair') this.#handed[slot >> this.#shift]!++;
     this.#changesBehind[slot >> this.#shift]!++;
-    return 'take';
+    return 'accept';
   }
 }

@@ -64,8 +64,8 @@ interface SlotState {
   readonly takenAt: number;
 }
 
-/** The outcome of a record: committed (`decided`), or certain never to commit (`void`). */
-export type Fate = 'decided' | 'void';
+/** The outcome of a record: `committed`, or certain never to commit (`void`). */
+export type Fate = 'committed' | 'void';
 
 /**
  * Derives the outcome of record `id` from a later committed record and its ancestors, which cover everything
@@ -74,18 +74,18 @@ export type Fate = 'decided' | 'void';
  */
 export function fateOf(id: RecordId, decided: RecordId, ancestors: readonly RecordId[]): Fate | undefined {
   if (compareBallots(id.ballot, decided.ballot) === 0)
-    return id.number <= decided.number ? 'decided' : undefined;
+    return id.number <= decided.number ? 'committed' : undefined;
   if (!isBelow(id.ballot, decided.ballot)) return undefined;
   const last = ancestors.find(({ ballot }) => isBelow(ballot, decided.ballot) && !isBelow(id.ballot, ballot));
   if (last === undefined) return undefined;
-  return compareBallots(last.ballot, id.ballot) === 0 && id.number <= last.number ? 'decided' : 'void';
+  return compareBallots(last.ballot, id.ballot) === 0 && id.number <= last.number ? 'committed' : 'void';
 }
 
 /**
- * The acceptor's response to a proposed record: accepted (`taken`), rejected because a higher ballot was
+ * The acceptor's response to a proposed record: `accepted`, rejected because a higher ballot was
  * promised (`outbid`), or rejected because a later record is already stored (`late`).
  */
-export type RecordVerdict = 'taken' | 'outbid' | 'late';
+export type RecordVerdict = 'accepted' | 'outbid' | 'late';
 
 /** Storage key prefix of accepted records; the slot number follows. */
 export const REDO_PREFIX: ByteString = `${META_PREFIX}record`;
@@ -349,12 +349,12 @@ export class RedoRecords {
     if (order < 0) return 'late';
     if (order === 0) {
       this.#states.whenDurable(slot, waiter);
-      return 'taken';
+      return 'accepted';
     }
     if (decided !== undefined) this.apply(slot, decided, undefined);
     const taken = stateOf(record, this.#decided(slot), this.#now());
     this.#keep(slot, taken, waiter);
-    return 'taken';
+    return 'accepted';
   }
 
   /**

@@ -376,7 +376,7 @@ export class Replica {
     source: MergeSource,
   ): void {
     const verdict = this.horizons.judge(rowKeySlot(rowKey), row, source);
-    if (verdict === 'take') this.#lay(rowKey, merged, waiter);
+    if (verdict === 'accept') this.#lay(rowKey, merged, waiter);
     else waiter?.stored(verdict === 'dead' ? undefined : stragglerError());
   }
 

@@ -33,7 +33,7 @@ import { mayVote } from './leadership.ts';
 import { type Guard, NO_GUARDS, writeGuards } from './preconditions.ts';
 
 /**
- * - `decided`: the record is committed.
+ * - `committed`: a write quorum accepted the record.
  * - `refused`: no acceptor accepted it.
  * - `open`: it is in doubt. Some acceptors may have accepted it, and a later ballot must determine the
  *   outcome.
@@ -41,7 +41,7 @@ import { type Guard, NO_GUARDS, writeGuards } from './preconditions.ts';
  * - `flushed`: it was computed before a flush. Some acceptors may have accepted it.
  * - `unmet`: no acceptor accepted it, and a precondition failed on at least one.
  */
-export type RecordOutcome = 'decided' | 'refused' | 'open' | 'unsent' | 'flushed' | 'unmet';
+export type RecordOutcome = 'committed' | 'refused' | 'open' | 'unsent' | 'flushed' | 'unmet';
 
 export type RecordDone = (
   outcome: RecordOutcome,
@@ -157,7 +157,7 @@ export class RecordFlight extends Flight implements WriteProgress {
     };
     const vote = voteAfterFlushes(this.#context, slot, this.#record, { stored }, () => this.#flushedAt(self));
     const verdict = this.#records.take(slot, this.#record, this.#decidedBefore, vote);
-    if (verdict !== 'taken') this.outbid(self);
+    if (verdict !== 'accepted') this.outbid(self);
   }
 
   /**
@@ -281,7 +281,7 @@ export class RecordFlight extends Flight implements WriteProgress {
       else this.#lose(self);
     };
     if (this.#plan.selfIsTarget && !this.#records.apply(slot, this.#record, { stored })) this.#lose(self);
-    this.#answer('decided', undefined);
+    this.#answer('committed', undefined);
     this.#check();
   }
 

@@ -177,7 +177,7 @@ export class Lead {
   fateOf(record: RedoRecord): Fate | undefined {
     const { ballot, decided: number } = this;
     const fate = number === 0 ? undefined : fateOf(record, { ballot, number }, this.#ancestors);
-    if (fate !== 'decided' || !this.flushes.some((mark) => isLaterFlush(mark, record.flushes))) return fate;
+    if (fate !== 'committed' || !this.flushes.some((mark) => isLaterFlush(mark, record.flushes))) return fate;
     // The record is void only if this leader recovered it and dropped all its rows. An intermediate leader
     // may have committed it.
     const isFound = compareBallots(this.#ancestors[0]!.ballot, record.ballot) === 0;

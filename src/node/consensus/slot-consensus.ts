@@ -75,7 +75,7 @@ const finishEveryMs = 500;
 const finishingMax = 2;
 
 /** The outcomes of a record in doubt, indexed by their wire encoding. */
-const fates: readonly (Fate | undefined)[] = [undefined, 'decided', 'void'];
+const fates: readonly (Fate | undefined)[] = [undefined, 'committed', 'void'];
 
 export class StrictSlots implements FamilyHandler {
   readonly family: number = FAMILY_RECORDS;
@@ -191,7 +191,7 @@ export class StrictSlots implements FamilyHandler {
   ): void {
     const group = this.#records.groupOf(lead.slot);
     const ended: RecordDone = (outcome, code, progress) => {
-      if (outcome === 'decided') this.#vain.delete(group);
+      if (outcome === 'committed') this.#vain.delete(group);
       else if (outcome === 'open') this.#vain.set(group, (this.#vain.get(group) ?? 0) + 1);
       done(outcome, code, progress);
     };

@@ -33,7 +33,7 @@ function decided(found: RedoRecord, own: RedoRecord, flushed: number | undefined
 
 describe('a lead that finds the record of its own node', () => {
   for (const [what, databases, flushed, carried, fate] of [
-    ['decides it where nothing was flushed', [0, 7], undefined, [0, 7], 'decided'],
+    ['decides it where nothing was flushed', [0, 7], undefined, [0, 7], 'committed'],
     ['drops it after a flush of its database, so that it is carried out anew', [7], 7, [], 'void'],
     [
       'leaves it in doubt after a flush of the other database, of which its round may have read',

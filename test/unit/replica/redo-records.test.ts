@@ -76,7 +76,7 @@ describe('redo records', () => {
   test('what several writes in a row did not store is not believed', () => {
     const one = house();
     one.records.promise(slot, ballotOf(1), one.waiter);
-    assert.equal(one.records.take(slot, recordOf(1), undefined, one.waiter), 'taken');
+    assert.equal(one.records.take(slot, recordOf(1), undefined, one.waiter), 'accepted');
     one.settle();
     for (const number of [2, 3]) one.records.take(slot, recordOf(number), undefined, one.waiter);
     one.records.promise(slot, ballotOf(2), one.waiter);
@@ -101,7 +101,7 @@ describe('redo records', () => {
       rows: new Map([[rowKey, row]]),
     };
     assert.equal(one.records.take(slot, { ...record, ballot: ballotOf(2) }, undefined, one.waiter), 'outbid');
-    assert.equal(one.records.take(slot, record, undefined, one.waiter), 'taken');
+    assert.equal(one.records.take(slot, record, undefined, one.waiter), 'accepted');
     one.settle();
     for (const records of [one.records, restarted(one)]) {
       assert.deepEqual(records.promised(slot), ballotOf(5));
@@ -156,11 +156,11 @@ describe('a record whose rows lie among those of a majority', () => {
     const { records, waiter } = cleared();
     const lower = { ...recordOf(2), ballot: { ...ballotOf(1), draw: 4 } };
     assert.equal(records.take(slot, lower, undefined, waiter), 'outbid');
-    assert.equal(records.fateOf(slot, recordOf(1)), 'decided');
+    assert.equal(records.fateOf(slot, recordOf(1)), 'committed');
     records.take(slot, { ...recordOf(2), rows: new Map() }, undefined, waiter);
     assert.deepEqual(
       [1, 2].map((number) => records.fateOf(slot, recordOf(number))),
-      ['decided', undefined],
+      ['committed', undefined],
     );
   });
 

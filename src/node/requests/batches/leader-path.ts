@@ -337,7 +337,7 @@ export class LedPath implements RoundPath {
     lead.goBy(this.#context.replica.flushes.ofSlot(this.#slot));
     const record = lead.next(written, this.#context.now());
     this.#strict.write(lead, record, guards, this.#w, this.#deadline, (outcome, code, progress) => {
-      if (outcome === 'decided') {
+      if (outcome === 'committed') {
         done(undefined, progress);
         return;
       }
@@ -395,14 +395,14 @@ export class LedPath implements RoundPath {
    */
   #findOut(record: RedoRecord, written: ReadonlyMap<RowKey, Row>, done: ProposeDone): void {
     const conclude = (fate: Fate | undefined): void => {
-      if (fate === 'decided') this.#spread(written, done);
+      if (fate === 'committed') this.#spread(written, done);
       // If undefined, the ancestors do not reach back far enough.
       else done(fate === 'void' ? 'again' : this.#unknown(undefined));
     };
     const led: LeadDone = (error, lead, fate) => {
       // After a flush, another leader may have listed the record as an ancestor but dropped its rows.
       const isFlushed = this.#context.replica.flushes.isAbove(this.#slot, record.flushes);
-      if (fate !== undefined) conclude(fate === 'decided' && isFlushed ? undefined : fate);
+      if (fate !== undefined) conclude(fate === 'committed' && isFlushed ? undefined : fate);
       else if (lead === undefined) done(this.#unknown(error));
       else {
         this.#propose(lead, noRows, NO_GUARDS, (failure) => {
